@@ -1,4 +1,7 @@
-"""Writes the parts of the documentation that are the code's own words, for `make docs`; a test proves them current."""
+"""Regenerates the documentation pages and deployment files that are derived from the code.
+
+`make docs` runs this script, and a test checks that the committed files are up to date.
+"""
 
 import sys
 from pathlib import Path

@@ -1,1 +1,1 @@
-"""The pages that `docs/generate.py` writes: one module per kind of source, each function a page's whole text."""
+"""Page generators for `docs/generate.py`. Each module reads one kind of source and returns the full text of its pages."""

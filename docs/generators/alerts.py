@@ -1,4 +1,4 @@
-"""The alerts as Prometheus takes them."""
+"""Generates the Prometheus alerting rules file from the built-in alert rules."""
 
 import json
 
@@ -15,7 +15,7 @@ groups:
 
 
 def page() -> str:
-    """deploy/monitoring/alerts.yaml."""
+    """Return the contents of `deploy/monitoring/alerts.yaml`."""
     return NOTE + "\n".join(map(_rule, RULES))
 
 

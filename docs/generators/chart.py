@@ -1,4 +1,7 @@
-"""What the Helm chart takes: its own values and the settings of the nodes, so that Helm refuses what either would."""
+"""Generates the JSON schema of the Helm chart's values.
+
+The schema includes the node settings, so that Helm rejects an invalid node configuration at install time.
+"""
 
 import json
 from typing import Any
@@ -57,11 +60,11 @@ VALUES = _section(
     serviceMonitor=_section(enabled=SWITCH, interval=TEXT, labels=KUBERNETES_OBJECT),
     **{"global": KUBERNETES_OBJECT},
 )
-"""`global` is what Helm itself gives to a chart inside another one."""
+"""Schema of the chart's own values. Helm adds `global` when the chart is used as a subchart."""
 
 
 def schema() -> str:
-    """deploy/helm/hourglass/values.schema.json."""
+    """Return the contents of `deploy/helm/hourglass/values.schema.json`."""
     named, shared = models_json_schema([(model, "validation") for model in PROGRAMS.values()])
     definitions = shared["$defs"]
     for model in PROGRAMS.values():
@@ -78,6 +81,6 @@ def schema() -> str:
 
 
 def _settings_of(program: str, settings: dict[str, Any]) -> dict[str, Any]:
-    # An empty `config` is the chart's own to refuse: it says what to do.
+    # The schema accepts an empty `config`, because the chart's templates reject it with a more helpful message.
     given = {"program": {"const": program}, "config": {"minProperties": 1}}
     return {"if": {"properties": given}, "then": {"properties": {"config": settings}}}

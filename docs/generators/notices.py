@@ -1,105 +1,142 @@
-"""What errors mean whose own source does not say: EigenLayer's and OpenZeppelin's, and names that were thought enough.
+"""Descriptions of Solidity errors that have no NatSpec `@notice`, such as those of EigenLayer and OpenZeppelin.
 
-A notice in the source comes first: what is here is read only where there is none.
+The error reference uses an entry from this module only if the error's source has no notice.
 """
 
 OPEN_ZEPPELIN = {
-    "AccessControlUnauthorizedAccount(address account, bytes32 neededRole)": "The caller lacks the role: have the "
-    "contract's admin grant it.",
-    "AccessControlBadConfirmation()": "A role can be renounced only by its holder: call from that account.",
-    "EnforcedPause()": "The contract is paused: wait until a pauser ends it.",
-    "ExpectedPause()": "The contract is not paused, so there is nothing to end.",
-    "ReentrancyGuardReentrantCall()": "A call came back into the contract while it was at work: call again afterwards.",
-    "InvalidInitialization()": "The contract has been set up already, or is no proxy.",
-    "NotInitializing()": "Set-up code was called outside of set-up.",
-    "UUPSUnauthorizedCallContext()": "An upgrade must be asked of the proxy: use its address.",
-    "UUPSUnsupportedProxiableUUID(bytes32 slot)": "The new implementation is none for this kind of proxy.",
+    "AccessControlUnauthorizedAccount(address account, bytes32 neededRole)": "The caller does not have the required role. Ask the contract's admin to grant the role.",
+    "AccessControlBadConfirmation()": "Only the holder of a role can renounce it. Call from the holder's account.",
+    "EnforcedPause()": "The contract is paused. Wait until a pauser unpauses it.",
+    "ExpectedPause()": "The contract is not paused, so it cannot be unpaused.",
+    "ReentrancyGuardReentrantCall()": "The call re-entered the contract during another call. Make the call after the outer call has returned.",
+    "InvalidInitialization()": "The contract is already initialized, or the address is an implementation rather than a proxy.",
+    "NotInitializing()": "An initializer function was called outside of initialization.",
+    "UUPSUnauthorizedCallContext()": "Upgrades must be called through the proxy. Use the proxy's address.",
+    "UUPSUnsupportedProxiableUUID(bytes32 slot)": "The new implementation is not compatible with this UUPS proxy.",
     "ERC1967InvalidImplementation(address implementation)": "There is no code at the new implementation's address.",
-    "ERC1967NonPayable()": "Ether was sent with an upgrade that calls nothing: send none.",
-    "ERC1967ProxyUninitialized()": "A proxy must be set up when it is deployed: give it the call of `initialize`.",
-    "AddressEmptyCode(address target)": "There is no code at the address that was to be called.",
-    "FailedDeployment()": "The contract could not be made: give the call more gas.",
-    "InsufficientBalance(uint256 balance, uint256 needed)": "There is less ether than the new contract is to have: "
-    "send it with the call.",
-    "Create2EmptyBytecode()": "There is no code to deploy: never answered here.",
-    "CloneArgumentsTooLong()": "The terms do not fit into a contract: give a shorter payload.",
-    "FailedCall()": "The call inside failed and did not say why.",
-    "SafeERC20FailedOperation(address token)": "The token refused the transfer: approve the vault for the fee first, "
-    "and hold enough.",
-    "OwnableInvalidOwner(address owner)": "Nobody can be the owner by the zero address: pass the real one.",
-    "OwnableUnauthorizedAccount(address account)": "Only the owner may: call from that account.",
-    "InvalidShortString()": "A text that is stored in one word was not.",
-    "StringTooLong(string str)": "The text does not fit one word.",
+    "ERC1967NonPayable()": "Ether was sent with an upgrade that has no call data. Send no ether.",
+    "ERC1967ProxyUninitialized()": (
+        "A proxy must be initialized when it is deployed. Pass the encoded `initialize` call to its "
+        "constructor."
+    ),
+    "AddressEmptyCode(address target)": "The target address of the call has no code.",
+    "FailedDeployment()": "The contract could not be deployed. Raise the gas limit of the call.",
+    "InsufficientBalance(uint256 balance, uint256 needed)": (
+        "The deployer's balance is less than the value to send to the new contract. Send that amount with the "
+        "call."
+    ),
+    "Create2EmptyBytecode()": "The bytecode to deploy is empty. The Hourglass contracts never revert with this error.",
+    "CloneArgumentsTooLong()": "The clone's immutable arguments exceed the contract size limit. Use a shorter payload.",
+    "FailedCall()": "An inner call reverted without a reason.",
+    "SafeERC20FailedOperation(address token)": "The token transfer failed. Approve the vault to spend the fee, and check the account's token balance.",
+    "OwnableInvalidOwner(address owner)": "The zero address cannot be the owner. Pass a non-zero address.",
+    "OwnableUnauthorizedAccount(address account)": "Only the owner can call this function. Call from the owner's account.",
+    "InvalidShortString()": "A value is not a valid `ShortString` encoding.",
+    "StringTooLong(string str)": "The string is longer than the 31 bytes that fit in a `ShortString`.",
 }
-"""The library's own, by their declaration."""
+"""Descriptions of OpenZeppelin errors, keyed by declaration."""
 
 VERIFIER = {
-    "ArrayLengthMismatch": "As many thresholds are asked as the table has weight columns: pass one for each.",
-    "CertificateStale": "The certificate's table is too old by now: certify by a newer one, in another attempt.",
-    "ECAddFailed": "A point is not on the curve: collect the signatures again, and check each.",
-    "ECMulFailed": "A point is not on the curve: collect the signatures again, and check each.",
-    "ECPairingFailed": "A point is off the curve, or not in its group: collect the signatures again, and check each.",
-    "EmptyRoot": "The operator table has no root: wait until one has been transported to this chain.",
-    "ExpModFailed": "A precompile of the chain failed: the chain does not support BN254 as this contract needs it.",
-    "InvalidIndex": "A proof is for another place in the tree: make it for the operator's index.",
-    "InvalidOperatorIndex": "A non-signer's index is beyond the table: certify by the pinned table.",
-    "InvalidProofLength": "A proof is not made of whole words, or too long: make it by the pinned table.",
-    "NonSignerIndicesNotSorted": "The non-signers are not in rising order of index, or one is named twice: sort them.",
-    "OnlyTableUpdater": "Only the table updater installs tables.",
-    "ReferenceTimestampDoesNotExist": "There is no table of this timestamp: certify by the pinned one.",
-    "RootDisabled": "The table's root has been disabled: wait for another table, and another attempt.",
-    "TableUpdateStale": "A newer table is there already.",
-    "VerificationFailed": "The signature is not that of all in the table but the non-signers, or a proof is wrong: "
-    "name the bad signers and drop them.",
-    "InvalidPoint": "The point is not on the curve: collect the signatures again, and check each.",
-    "NoLeaves": "A table needs an operator.",
+    "ArrayLengthMismatch": (
+        "The number of thresholds differs from the number of stake weight types in the operator table. Pass "
+        "one threshold per type."
+    ),
+    "CertificateStale": (
+        "The certificate's operator table is too old. Certify the result against a newer table in another "
+        "attempt."
+    ),
+    "ECAddFailed": "A point is not on the curve. Collect the signatures again and verify each one.",
+    "ECMulFailed": "A point is not on the curve. Collect the signatures again and verify each one.",
+    "ECPairingFailed": (
+        "A point is not on the curve or not in the correct subgroup. Collect the signatures again and verify "
+        "each one."
+    ),
+    "EmptyRoot": "The operator table has no root. Wait until a table root has been transported to this chain.",
+    "ExpModFailed": (
+        "The modular exponentiation precompile failed. The chain lacks the precompile support that BN254 "
+        "verification needs."
+    ),
+    "InvalidIndex": "The Merkle proof is for a different leaf index. Build the proof for the operator's index.",
+    "InvalidOperatorIndex": "A non-signer's index is outside the operator table. Build the certificate from the pinned table.",
+    "InvalidProofLength": (
+        "The Merkle proof is too long, or its length is not a multiple of 32 bytes. Build the proof from the "
+        "pinned operator table."
+    ),
+    "NonSignerIndicesNotSorted": (
+        "The non-signers are not in ascending index order, or a non-signer is listed twice. Sort them and "
+        "remove duplicates."
+    ),
+    "OnlyTableUpdater": "Only the table updater contract can install operator tables.",
+    "ReferenceTimestampDoesNotExist": "No operator table has this reference timestamp. Build the certificate from the pinned table.",
+    "RootDisabled": "The operator table's root has been disabled. Wait for a new table and another attempt.",
+    "TableUpdateStale": "A newer operator table is already installed.",
+    "VerificationFailed": (
+        "The aggregate signature does not match the table's operators minus the non-signers, or a Merkle proof "
+        "is invalid. Verify each signature and drop the invalid ones."
+    ),
+    "InvalidPoint": "The point is not on the curve. Collect the signatures again and verify each one.",
+    "NoLeaves": "An operator table must contain at least one operator.",
 }
 
 TRIGGER_CONDITIONS = {
-    "TriggerTooLarge": "The condition has too many bytes: split the phase in two.",
-    "TriggerTooDeep": "Conditions are nested too deep: flatten them.",
-    "TriggerTooManyConditions": "The condition is made of too many: split the phase in two.",
-    "TriggerUnknownType": "There is no condition of this type: take one of TriggerConditionType.",
-    "TriggerChildrenOutOfRange": "ALL and ANY combine 1 to `maximum` conditions: nest for more.",
-    "TriggerSignersOutOfRange": "An approval lists 1 to `maximum` signers.",
-    "TriggerZeroSigner": "The zero address can sign nothing: list real signers.",
-    "TriggerDuplicateSigner": "A signer is listed twice: list each once.",
-    "TriggerRequiredOutOfRange": "At least one approval, and at most as many as there are signers, can be required.",
-    "TriggerUnknownComparison": "There is no such way to compare: take one of Comparison.",
-    "TriggerTopicsOutOfRange": "An event filter has 1 to `maximum` topics, the event's own first.",
+    "TriggerTooLarge": "The encoded condition exceeds the size limit. Split the phase into two phases.",
+    "TriggerTooDeep": "The conditions are nested too deeply. Flatten them.",
+    "TriggerTooManyConditions": "The trigger contains too many conditions. Split the phase into two phases.",
+    "TriggerUnknownType": "The condition type is unknown. Use a value of `TriggerConditionType`.",
+    "TriggerChildrenOutOfRange": "ALL and ANY must combine 1 to `maximum` conditions. Nest them to combine more.",
+    "TriggerSignersOutOfRange": "An approval condition must list 1 to `maximum` signers.",
+    "TriggerZeroSigner": "The zero address cannot be a signer. Remove it from the list of signers.",
+    "TriggerDuplicateSigner": "A signer is listed twice. List each signer once.",
+    "TriggerRequiredOutOfRange": "The number of required approvals must be between 1 and the number of signers.",
+    "TriggerUnknownComparison": "The comparison operator is unknown. Use a value of `Comparison`.",
+    "TriggerTopicsOutOfRange": "An event filter must have 1 to `maximum` topics, starting with the event signature.",
 }
 
 FEE_VAULT = {
-    "ZeroAddress": "An address that must be somebody's is zero: pass the real one.",
-    "OnlyMachine": "Only the state machine may: start executions there.",
-    "NotAContract": "There is no code at the token's or pricer's address: pass a contract, or zero.",
-    "ProtocolBpsOutOfRange": "The protocol may take at most `maximum` basis points: lower its part.",
-    "PriceTooHigh": "The pricer asks more for a phase than the vault can count: correct the pricer.",
-    "NoPhases": "An execution without phases costs nothing and can't be opened.",
-    "AlreadyOpen": "The execution has paid already.",
-    "UnknownEscrow": "The execution has paid nothing here: look in the vault that was set when it started.",
-    "AlreadySettled": "The phase's fee has been shared out already.",
-    "NoStakeSigned": "Nobody signed with stake, so there is nobody to share with.",
-    "NotSettled": "The phase has not completed, or has paid nothing here: claim after its result.",
-    "NotASigner": "The operator is among the non-signers of the phase's certificate: it earns nothing in this phase.",
-    "AlreadyClaimed": "The operator's share has been credited already: withdraw it.",
-    "InvalidOperatorProof": "The proof does not show this entry at this index of the phase's table: prove it by that.",
-    "UnknownSigningKey": "The key registrar knows no operator for this key: claim once the key is registered.",
-    "NothingToWithdraw": "The account has no credit in this token: claim first.",
-    "InvalidRecipient": "Neither nobody nor the vault can be paid: pass a real recipient.",
-    "EtherRefused": "The recipient does not take ether: withdraw to another.",
+    "ZeroAddress": "A required address is the zero address. Pass a non-zero address.",
+    "OnlyMachine": "Only the state machine can call this function. Start executions through the state machine.",
+    "NotAContract": "The token or pricer address has no code. Pass a contract address or the zero address.",
+    "ProtocolBpsOutOfRange": "The protocol's share exceeds `maximum` basis points. Lower the share.",
+    "PriceTooHigh": "The pricer returned a phase price that is too large for the vault to store. Fix the pricer.",
+    "NoPhases": "An escrow cannot be opened for an execution that has no phases.",
+    "AlreadyOpen": "The execution's fee has already been paid.",
+    "UnknownEscrow": (
+        "This vault has no escrow for the execution. Use the vault that was configured when the execution "
+        "started."
+    ),
+    "AlreadySettled": "The phase's fee has already been distributed.",
+    "NoStakeSigned": "The signers have no stake, so the fee cannot be distributed.",
+    "NotSettled": (
+        "The phase has not completed, or its fee was not paid to this vault. Claim after the phase has "
+        "completed."
+    ),
+    "NotASigner": "The operator is a non-signer in the phase's certificate, so it earns no share of the phase's fee.",
+    "AlreadyClaimed": "The operator's share has already been credited. Withdraw it.",
+    "InvalidOperatorProof": (
+        "The proof does not match this entry and index in the phase's operator table. Build the proof from "
+        "that table."
+    ),
+    "UnknownSigningKey": "The key registrar has no operator for this signing key. Claim after the key is registered.",
+    "NothingToWithdraw": "The account has no credit in this token. Claim a share first.",
+    "InvalidRecipient": "The recipient cannot be the zero address or the vault. Pass a different recipient.",
+    "EtherRefused": "The recipient rejected the ether transfer. Withdraw to a different address.",
 }
 
 LOCAL_TABLE = {
-    "InvalidLength": "The bytes have another length than keys and signatures have: pass `expected` of them.",
-    "InvalidProofOfPossession": "The signature does not show that the operator has the key: sign the registration's "
-    "digest with it.",
-    "KeyAlreadyRegistered": "A key is registered once, for one operator and set: make another.",
-    "NoStake": "No operator of the set has stake: register one that has.",
-    "OperatorAlreadyRegistered": "The operator is in the set: change its weights instead.",
-    "OperatorNotRegistered": "The operator is not in the set: register it.",
-    "OperatorSetNotConfigured": "There is no such set: configure it first.",
-    "TooManyOperators": "The set is full.",
-    "WeightColumnsMismatch": "All operators of a set have as many weights: pass `expected` of them.",
-    "ZeroAddress": "An address that must be somebody's is zero: pass the real one.",
+    "InvalidLength": "The key or signature has the wrong length. Pass `expected` bytes.",
+    "InvalidProofOfPossession": (
+        "The signature does not prove that the operator holds the key. Sign the registration digest with that "
+        "key."
+    ),
+    "KeyAlreadyRegistered": (
+        "The key is already registered. A key can be registered only once, for one operator and operator set, "
+        "so generate a new key."
+    ),
+    "NoStake": "No operator in the set has stake. Register an operator with stake.",
+    "OperatorAlreadyRegistered": "The operator is already in the operator set. Update its weights instead.",
+    "OperatorNotRegistered": "The operator is not in the operator set. Register the operator first.",
+    "OperatorSetNotConfigured": "The operator set does not exist. Configure it first.",
+    "TooManyOperators": "The operator set already has the maximum number of operators.",
+    "WeightColumnsMismatch": "All operators in a set must have the same number of stake weights. Pass `expected` weights.",
+    "ZeroAddress": "A required address is the zero address. Pass a non-zero address.",
 }

@@ -1,4 +1,4 @@
-"""The settings of NATS servers, one of each kind, as `hourglass bus init` writes them."""
+"""Generates example NATS configurations (single server, cluster, leaf node) with the code of `hourglass bus init`."""
 
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -25,11 +25,11 @@ KEYS = {
     aggregator_consumer(AGGREGATOR): "UAYS3JMH57MAKRC7DV2ODUPH5DVTETQ3KXHYLFYKIJME4L3OBOD4UTT7",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
-"""Nobody has their seeds: whoever copies the files without a change lets in nobody."""
+"""Example public keys. Nobody holds their seeds, so an unchanged copy of the files grants access to nobody."""
 
 
 def pages() -> dict[str, Callable[[], str]]:
-    """Each file below deploy/nats, and what writes it."""
+    """Map each generated file under `deploy/nats` to the function that returns its contents."""
     return {
         f"{kind}/{name}": partial(_page, kind, name)
         for kind in ("server", "cluster", "leaf")

@@ -1,8 +1,8 @@
-"""The custom errors of the contracts, read from their sources: parameters, groups, and what their notices say.
+"""Parses the custom errors in Solidity sources, with their parameters, groups and NatSpec notices.
 
-The sources are read and not the compiler's output, since they alone say how the errors are grouped, and since writing
-the docs must not need a compiler. A test compares what this finds with the compiled ABI. It knows no more Solidity than
-the interfaces use, and raises SyntaxError for anything else that looks like an error.
+The parser reads sources rather than compiler output, because only the sources show how errors are grouped, and because
+generating the docs must not require a compiler. A test compares the result with the compiled ABI. The parser supports
+only the syntax that the interfaces use, and raises `SyntaxError` for any other error declaration.
 """
 
 import re
@@ -15,14 +15,14 @@ from eth_hash.auto import keccak
 ELEMENTARY = re.compile(r"address|bool|bytes|string|u?int(8|16|32|64|80|96|128|160|256)|bytes(4|32)")
 ENUMS = ("CurveType", "ExecutionStatus", "PhaseStatus", "PhaseType", "Stage", "TaskStatus")
 OWN_TYPES = dict.fromkeys(ENUMS, "uint8") | {"OperatorSet": "(address,uint32)"}
-"""The contracts' own types that errors carry, as the ABI knows them."""
+"""ABI types of the project's enums and structs that appear as error parameters."""
 ERROR = re.compile(r"error (?P<name>\w+)\((?P<parameters>[^()]*)\);")
 TAG = re.compile(r"@(\w+)\s*(.*)")
 
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """One value that an error carries."""
+    """A parameter of a custom error."""
 
     type: str
     name: str
@@ -30,39 +30,39 @@ class Parameter:
 
     @property
     def abi_type(self) -> str:
-        """As it stands in the signature."""
+        """The parameter's type as written in the ABI signature."""
         return OWN_TYPES.get(self.type, self.type)
 
 
 @dataclass(frozen=True, slots=True)
 class CustomError:
-    """One error as its contract declares it."""
+    """A custom error declared in a Solidity source file."""
 
     name: str
     parameters: tuple[Parameter, ...]
     group: str
-    """The comment above its neighbours; empty without one."""
+    """The section comment above the declaration, or an empty string if there is none."""
     notice: str
 
     @property
     def signature(self) -> str:
-        """What its selector is the hash of."""
+        """The canonical signature, which is hashed to compute the selector."""
         return f"{self.name}({','.join(one.abi_type for one in self.parameters)})"
 
     @property
     def selector(self) -> str:
-        """The first four bytes of the answer of a call that it refuses."""
+        """The 4-byte selector that starts the error's revert data, in hex."""
         return "0x" + keccak(self.signature.encode("ascii"))[:4].hex()
 
     @property
     def declaration(self) -> str:
-        """As a reader of the source sees it."""
+        """The error's name with its parameter types and names, as declared in the source."""
         return f"{self.name}({', '.join(f'{one.type} {one.name}' for one in self.parameters)})"
 
 
 @dataclass(slots=True)
 class _Reader:
-    """Where the reading stands."""
+    """Parser state: the current section comment and the NatSpec tags read since the last declaration."""
 
     group: str = ""
     tags: dict[str, str] = field(default_factory=dict)
@@ -71,7 +71,7 @@ class _Reader:
     def natspec(self, line: str) -> None:
         tag = TAG.match(line)
         if tag is None:
-            # A comment without a tag is a notice, and a line without one goes on with the last.
+            # An untagged line continues the previous tag. If there is no previous tag, the line starts a `@notice`.
             self.last_tag = self.last_tag or "notice"
             self.tags[self.last_tag] = f"{self.tags.get(self.last_tag, '')} {line}".strip()
             return
@@ -86,7 +86,7 @@ class _Reader:
 
 
 def errors_in(path: Path) -> tuple[CustomError, ...]:
-    """The errors that a source declares, in its order. Raises SyntaxError for one that it can't read."""
+    """Return the errors that a source file declares, in order. Raises `SyntaxError` for an unsupported declaration."""
     return tuple(_errors(path.read_text("utf-8"), str(path)))
 
 
@@ -102,7 +102,9 @@ def _errors(source: str, where: str) -> Iterator[CustomError]:
         elif line.startswith("error "):
             matched = ERROR.fullmatch(line)
             if matched is None:
-                raise SyntaxError(f"{where}:{number}: an error is declared on one line, unlike {line!r}")
+                raise SyntaxError(
+                    f"{where}:{number}: an error declaration must fit on one line, got {line!r}"
+                )
             yield CustomError(
                 matched["name"],
                 tuple(_parameters(matched["parameters"], reader.tags, f"{where}:{number}")),
@@ -121,5 +123,5 @@ def _parameters(text: str, tags: dict[str, str], where: str) -> Iterator[Paramet
         kind, _, name = one.partition(" ")
         kind = kind.rpartition(".")[2]
         if not name.isidentifier() or not (ELEMENTARY.fullmatch(kind) or kind in OWN_TYPES):
-            raise SyntaxError(f"{where}: {one!r} is no parameter of a known type, and a name")
+            raise SyntaxError(f"{where}: expected a parameter with a known type and a name, got {one!r}")
         yield Parameter(kind, name, tags.get(f"param {name}", ""))

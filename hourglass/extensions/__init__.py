@@ -1,1 +1,1 @@
-"""Features built on the core. The agent, the aggregator and the libraries below them import nothing from here."""
+"""Optional features built on the core. The agent, the aggregator and their libraries never import this package."""

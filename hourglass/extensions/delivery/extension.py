@@ -31,7 +31,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 @dataclass(frozen=True, slots=True)
 class OtherChain:
-    """A destination chain."""
+    """The `RemoteDeliveries` contract and the transaction sender for one destination chain."""
 
     deliveries: RemoteDeliveries
     sender: TransactionSender
@@ -39,13 +39,13 @@ class OtherChain:
 
 
 class DeliveryExtension(Extension):
-    """Serves deliveries. Without a `Deliveries` contract it runs no jobs and its metrics are zero.
+    """Aggregator extension for deliveries. Without a `Deliveries` contract, it runs no jobs and its metrics are zero.
 
     Args:
         deliveries: The `Deliveries` contract on the source chain.
-        reports: The `Reports` contract. Without it, nothing is delivered to other chains.
+        reports: The `Reports` contract. Without it, nothing is delivered to destination chains.
         other_chains: The destination chains.
-        payers: Reads which creators reimburse deliveries. None if nobody does.
+        payers: Reads which creators reimburse deliveries. None if no creator does.
     """
 
     def __init__(
@@ -82,19 +82,19 @@ class DeliveryExtension(Extension):
         return () if self._local is None else (self._local, *self._remote, *self._feeds)
 
     def contracts(self) -> Sequence[EventContract]:
-        """Follow `Deliveries` and `Reports`."""
+        """Return the contracts whose events the aggregator follows: `Deliveries` and `Reports`."""
         return self._contracts
 
     def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
-        """Collect the signatures of cross-chain reports."""
+        """Return the handler that collects operators' signatures of cross-chain reports."""
         return {ContractKind.REPORT: self._signatures.receive} if self._remote else {}
 
     def call_names(self) -> Mapping[type[Call], str]:
-        """Label deliveries."""
+        """Return the label of delivery transactions."""
         return {DeliverResult: "deliver"}
 
     async def cause_of(self, call: Call) -> Cause | None:
-        """Classify a delivery."""
+        """Return the sponsor category of a delivery call, or None for any other call."""
         return await cause_of_delivery(self._causes, self._payers, call)
 
     def metrics(self) -> Iterator[Family]:
@@ -104,7 +104,7 @@ class DeliveryExtension(Extension):
         yield from feed_families(self._feeds)
 
     def routes(self) -> Sequence[web.RouteDef]:
-        """Serve certified reports."""
+        """Return the HTTP route that serves certified cross-chain reports."""
         return report_routes(self._remote)
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, list[dict[str, Any]]]:

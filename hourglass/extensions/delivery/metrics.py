@@ -14,27 +14,36 @@ from hourglass.extensions.delivery.jobs.stream_feeds import STATES, StreamFeedWo
 DELIVERIES = define_metric(
     "deliveries",
     GAUGE,
-    "Certified results for consumer contracts, by state. Delivered ones count for 256 blocks or 512 s.",
+    "Number of deliveries to consumer contracts, by state. Completed deliveries are counted for 256 blocks or 512 "
+    "s.",
     "state",
 )
 GIVEN_UP = define_metric(
-    "deliveries_given_up_total", COUNTER, "Deliveries given up because the consumer refused."
+    "deliveries_given_up_total",
+    COUNTER,
+    "Deliveries abandoned because the consumer contract rejected the result.",
 )
 REMOTE_DELIVERIES = define_metric(
-    "remote_deliveries", GAUGE, "Certified results for consumer contracts on other chains.", "chain", "state"
+    "remote_deliveries",
+    GAUGE,
+    "Number of deliveries to consumer contracts on destination chains, by chain and state.",
+    "chain",
+    "state",
 )
 REMOTE_WAIT = define_metric(
     "remote_delivery_wait_seconds",
     GAUGE,
-    "How long the oldest result has been waiting to take effect on another chain.",
+    "Time that the oldest pending delivery to a destination chain has been waiting.",
     "chain",
 )
-FEEDS = define_metric("feeds", GAUGE, "Feeds that running streams deliver to, by state.", "chain", "state")
+FEEDS = define_metric(
+    "feeds", GAUGE, "Number of feeds that running streams update, by chain and state.", "chain", "state"
+)
 METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS)
 
 
 def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
-    """Metrics, all zero where nothing is delivered."""
+    """Yield the source-chain delivery metrics. All values are zero if the node has no delivery job."""
     counted = Counter(() if work is None else (one.state for one in work.owed.owed.values()))
     yield DELIVERIES.counted(
         {(state,): counted[state] for state in (*(one.value for one in WorkState), "delivered")}
@@ -43,7 +52,7 @@ def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
 
 
 def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
-    """Metrics of all other chains."""
+    """Yield the delivery metrics of all destination chains."""
     counted = Counter((str(work.chain_id), one.state) for work in works for one in work.owed.owed.values())
     states = (*(one.value for one in WorkState), "delivered")
     yield REMOTE_DELIVERIES.counted(
@@ -57,7 +66,7 @@ def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
 
 
 def feed_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
-    """Metrics of all chains."""
+    """Yield the stream feed metrics of all chains."""
     counted = {str(work.chain.chain_id): work.states() for work in works}
     yield FEEDS.counted(
         {(chain, state): found[state] for chain, found in counted.items() for state in STATES}

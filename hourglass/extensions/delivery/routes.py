@@ -18,7 +18,7 @@ from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex
 
 
 def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
-    """Return the route. `jobs` has one job for each destination chain."""
+    """Return the route that serves certified reports. `jobs` has one job for each destination chain."""
 
     async def report(request: web.Request) -> web.Response:
         chain_id, arguments = _reported(parse_execution_id(request.match_info["id"]), await request.text())
@@ -49,5 +49,5 @@ def _reported(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryAr
                 pass
     except (ValueError, RecursionError):
         pass
-    wanted = '{"chain_id": 8453, "phase": 0, "number": the execution\'s, "result": "0x…"}'
-    raise web.HTTPBadRequest(text=f"Send {wanted}.")
+    wanted = '{"chain_id": 8453, "phase": 0, "number": <execution number>, "result": "0x…"}'
+    raise web.HTTPBadRequest(text=f"Invalid request body. Expected JSON of the form {wanted}.")

@@ -20,7 +20,11 @@ class DeliveryPayers(Protocol):
 
 
 async def cause_of_delivery(causes: Causes, payers: DeliveryPayers | None, call: Call) -> Cause | None:
-    """Classify a delivery, or return None for any other call. An execution's fee does not cover its deliveries."""
+    """Return the sponsor category of a delivery call, or None for any other call.
+
+    An execution's fee does not pay for its deliveries, so a third party's delivery counts as paid only if the
+    workflow's creator reimburses deliveries.
+    """
     if not isinstance(call, DeliverResult):
         return None
     execution_id = (

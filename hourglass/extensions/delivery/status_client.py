@@ -13,22 +13,22 @@ SIGNING_S = 70.0
 
 
 def ask_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """An aggregator's records of the execution's deliveries; empty if it does not answer."""
+    """Fetch an execution's delivery records from an aggregator. Return an empty list if the aggregator is unreachable."""
     return ask_records("deliveries", url, execution_id, token) or []
 
 
 def ask_remote_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """The same on other chains."""
+    """Fetch an execution's cross-chain delivery records. Return an empty list if the aggregator is unreachable."""
     return ask_records("remote_deliveries", url, execution_id, token) or []
 
 
 def ask_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """An aggregator's records of the feeds of the execution's streams; empty if it does not answer."""
+    """Fetch an execution's stream feed records. Return an empty list if the aggregator is unreachable."""
     return ask_records("feeds", url, execution_id, token) or []
 
 
 def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -> tuple[bytes, bytes] | str:
-    """What operators sign of a result for another chain, and their certificate; or why there is none."""
+    """Request a cross-chain report from an aggregator. Return the report and its certificate, or an error message."""
     told = {"phase": result.phase_index, "number": result.number, "result": "0x" + result.result.hex()}
     asked = request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
     asked.data = json.dumps(told | {"chain_id": chain_id}).encode("ascii")
@@ -39,6 +39,6 @@ def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -
             case {"reason": str(code), "detail": str(detail)}:
                 return f"{code}: {detail}"
             case _:
-                return "it serves no other chain"
+                return "the aggregator serves no destination chain"
     except (OSError, ValueError, RecursionError) as error:
-        return f"no answer that can be read: {type(error).__name__}"
+        return f"no valid response: {type(error).__name__}"

@@ -1,4 +1,4 @@
-"""`ExecutionCover` on the chain: underwriters' offers for workflows, their prices, and what is covered."""
+"""Client for the `ExecutionCover` insurance contract: underwriters' offers, premiums and insured executions."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -21,14 +21,14 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, W
 
 BASIS_POINTS = 10_000
 AT_ONCE = 16
-"""Offers of the first contract that are read at the same time."""
+"""Number of offers read concurrently from the contract's first version, which has no pagination."""
 PAGE = 500
-"""Offers in one answer: strangers may create any number of them."""
+"""Number of offers per request. Pagination is needed because anyone can create any number of offers."""
 
 
 @dataclass(frozen=True, slots=True)
 class CoverOffer:
-    """An underwriter's offer for one workflow."""
+    """An underwriter's offer to insure executions of one workflow."""
 
     number: int
     underwriter: Address
@@ -36,36 +36,41 @@ class CoverOffer:
     free_wei: int
     """The part of the underwriter's deposit that is not locked."""
     most_wei: int
-    """The most that it covers at a time."""
+    """The maximum total amount that the offer insures at any time."""
     premium_bps: int
     covered_wei: int = 0
     """The part of the deposit that is locked for executions."""
     rests: bool = False
-    """Has it paid out since its underwriter last renewed it? Then it covers no further execution."""
+    """True if the offer has paid out since it was last renewed. A suspended offer insures no new executions."""
     payload_hash: bytes = keccak(b"")
 
     @property
     def available_wei(self) -> int:
-        """The most that it covers for one execution now."""
+        """The maximum amount that the offer can currently insure for one execution."""
         return 0 if self.rests else min(self.free_wei, self.most_wei - self.covered_wei)
 
     def premium_wei(self, amount_wei: int) -> int:
-        """The price of covering this amount, rounded up."""
+        """Return the premium for insuring `amount_wei`, rounded up."""
         return -(-amount_wei * self.premium_bps // BASIS_POINTS)
 
 
 class EvmCover(DeployedContract):
-    """A state machine's `ExecutionCover`: this version, or the first, which sold cover for executions that had
-    started."""
+    """Client for a state machine's `ExecutionCover` contract.
+
+    Also supports the contract's first version, which insured executions after they had started.
+    """
 
     @classmethod
     async def find(cls, chain: EvmChain, named: Address | None = None) -> "EvmCover":
-        """The contract at this address, or where `hourglass deploy execution-cover` puts it. Raises
-        ConfigError(CONTRACT_MISSING)."""
+        """Return a client for the contract at `named`, or at the address that `hourglass deploy execution-cover` uses.
+
+        Raises `ConfigError(CONTRACT_MISSING)` if the address has no code.
+        """
         address = named or address_of_creation(creation(chain))
         if not await chain.has_code(address):
             detail = (
-                f"{chain.state_machine} has no cover contract. `hourglass deploy execution-cover` deploys it."
+                f"State machine {chain.state_machine} has no insurance contract. Deploy one with `hourglass deploy "
+                "execution-cover`."
             )
             raise ConfigError(Reason.CONTRACT_MISSING, detail)
         cover = cls(chain, address, load_contract("ExecutionCover"))
@@ -79,16 +84,16 @@ class EvmCover(DeployedContract):
 
     @classmethod
     async def find_released(cls, chain: EvmChain) -> "EvmCover | None":
-        """The first version of the contract, if it was deployed for this state machine."""
+        """Return a client for the contract's first version, or None if it is not deployed for this state machine."""
         address = address_of_creation(released_contract().creation(str(chain.state_machine)))
         return cls(chain, address, released_contract()) if await chain.has_code(address) else None
 
     # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
 
     async def offers(self, workflow_id: WorkflowId | None = None) -> tuple[CoverOffer, ...]:
-        """Offers for one workflow or for all, the cheapest first."""
+        """Return the offers for one workflow, or for all workflows, cheapest first."""
         found: list[CoverOffer] = []
-        # They are numbered from 0 without gaps, and none is ever removed.
+        # Offers are numbered from 0 without gaps and are never removed.
         is_released = self.contract is released_contract()
         size, page_from = (AT_ONCE, self._one_by_one) if is_released else (PAGE, self._page)
         while not len(found) % size and (page := await page_from(len(found))):
@@ -111,8 +116,10 @@ class EvmCover(DeployedContract):
             return None
 
     async def cheapest(self, workflow_id: WorkflowId, amount_wei: int, payload: bytes = b"") -> CoverOffer:
-        """The cheapest offer that covers this amount for one execution with this payload. Raises
-        ConfigError(UNKNOWN_NAME) if there is none."""
+        """Return the cheapest offer that insures `amount_wei` for an execution with this payload.
+
+        Raises `ConfigError(UNKNOWN_NAME)` if there is no such offer.
+        """
         wanted = keccak(payload)
         offers = [one for one in await self.offers(workflow_id) if one.payload_hash == wanted]
         for one in offers:
@@ -120,8 +127,8 @@ class EvmCover(DeployedContract):
                 return one
         most = ETHER.shown(max((one.available_wei for one in offers), default=0))
         detail = (
-            f"No offer covers {ETHER.shown(amount_wei)} for one execution of this workflow with this payload. "
-            f"The most is {most}. `hourglass cover list` shows all offers."
+            f"No offer covers {ETHER.shown(amount_wei)} for one execution of this workflow with this payload. The "
+            f"largest available amount is {most}. `hourglass cover list` shows all offers."
         )
         raise ConfigError(Reason.UNKNOWN_NAME, detail)
 
@@ -132,11 +139,11 @@ class EvmCover(DeployedContract):
     # ── Accounts ──────────────────────────────────────────────────────────────────────────────────────
 
     async def account_of(self, buyer: Address) -> Address:
-        """The account that starts this buyer's covered executions. It may not exist yet."""
+        """Return the address of the account that starts this buyer's insured executions. It may not be deployed yet."""
         return Address.parse(await self.read_one("accountOf", buyer))
 
     async def covered_wei(self, execution_id: ExecutionId) -> int:
-        """The amount locked for an execution; 0 without cover, or once it is settled."""
+        """Return the amount locked for an execution, or 0 if the execution is uninsured or already settled."""
         _, amount, _ = await self.read("covers", execution_id)
         return int(amount)
 
@@ -147,8 +154,8 @@ class EvmCover(DeployedContract):
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
 
     def starting(self, offer: CoverOffer, amount_wei: int, payload: bytes, fee_wei: int) -> CallContract:
-        """Start an execution under cover, with its fee and the premium."""
-        # With the workflow, since a reorganisation of the chain may give the number to another offer.
+        """Build the call that starts an insured execution and pays the execution fee and the premium."""
+        # Pass the workflow ID too, because a reorg may assign the offer number to a different offer.
         arguments = offer.workflow_id, offer.number, amount_wei, payload
         return self.call("startOnly", *arguments, value_wei=offer.premium_wei(amount_wei) + fee_wei)
 
@@ -159,23 +166,23 @@ def _offer(number: int, fields: Sequence[Any]) -> CoverOffer:
 
 
 def started_in(receipt: Receipt) -> ExecutionId:
-    """The execution that a transaction started."""
+    """Return the ID of the execution that a transaction started."""
     (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
     return started.execution_id
 
 
 def from_account(account: Address, function: str, *arguments: object) -> CallContract:
-    """A call of the buyer's account: `cancel` or `collect`."""
+    """Build a `cancel` or `collect` call to a buyer's `CoverAccount`."""
     return CallContract(account, load_contract("CoverAccount").call(function, *arguments))
 
 
 def creation(chain: EvmChain) -> bytes:
-    """The creation code for a state machine's cover contract."""
+    """Return the creation code of the insurance contract for the chain's state machine."""
     return load_contract("ExecutionCover").creation(str(chain.state_machine))
 
 
 @cache
 def released_contract() -> Contract:
-    """The contract's first version: contracts on a chain can't be upgraded."""
+    """Load the first version of `ExecutionCover`, which stays supported because deployed contracts cannot be upgraded."""
     folder = resources.files("hourglass.extensions.insurance")
     return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))

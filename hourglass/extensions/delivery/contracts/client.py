@@ -1,4 +1,4 @@
-"""The contract `Deliveries` on the real chain, through the same endpoint as the state machine."""
+"""JSON-RPC client for the `Deliveries` contract. It shares the state machine's RPC endpoint."""
 
 import asyncio
 from dataclasses import dataclass, field, replace
@@ -45,16 +45,17 @@ WEI_PER_GWEI = 10**9
 
 @dataclass(slots=True)
 class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
-    """A `port.Deliveries`."""
+    """Implements the `port.Deliveries` protocol for a deployed contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Deliveries"), init=False)
     only_paid: bool = False
-    """Skip results whose delivery nobody pays for?"""
+    """If True, skip deliveries whose gas the workflow's creator does not reimburse."""
     judges_for_receivers: bool = True
-    """Does the contract keep strangers' and old results from consumers written for CRE? Earlier ones don't."""
+    """True if the contract protects Chainlink CRE consumers from third-party and stale results. Older releases do not.
+    """
 
     def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedDeliveryEvent | None:
-        """A consumer that was named, or a delivery."""
+        """Decode a `ConsumerSet` or `Delivered` log. Return None for any other event."""
         event: ConsumerSet | Delivered
         if name == "ConsumerSet":
             event = ConsumerSet(f["workflowId"], f["phaseIndex"], _consumer(f["consumer"], f["gasLimit"]))
@@ -64,47 +65,50 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             return None
         return LoggedDeliveryEvent(*decoding.standing(log), event)
 
-    # ── How things stand ──────────────────────────────────────────────────────────────────────────────
+    # ── Contract state ────────────────────────────────────────────────────────────────────────────────
 
     async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
-        """The consumer that is called with the phase's results now."""
+        """Return the consumer that currently receives the phase's results, or None."""
         account, gas_limit = await self.read("consumerOf", workflow_id, phase_index)
         return _consumer(account, gas_limit)
 
     async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
-        """Has the consumer processed the phase's result in the execution with this number?"""
+        """Return True if the consumer has processed the phase's result of the execution with this number."""
         return bool(await self.read_one("isDelivered", workflow_id, phase_index, number))
 
     async def starts_for(self, creator: Address, starter: Address) -> bool:
-        """Are executions started by this account treated as the creator's own?"""
+        """Return True if `creator` sponsors the executions that `starter` starts."""
         return bool(await self.read_one("startsFor", creator, starter))
 
     async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Does the workflow's creator answer for executions that this account starts?"""
+        """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         workflow = await self.chain.workflow(workflow_id)
         if workflow is None:
             return False
         return initiator == workflow.creator or await self.starts_for(workflow.creator, initiator)
 
     async def lets_strangers_act(self, consumer: Address) -> bool:
-        """Can anybody have this consumer act on an execution of their own, whatever aggregators do?"""
+        """Return True if third parties can deliver results of their own executions to this consumer.
+
+        This is the case for a Chainlink CRE consumer behind an older `Deliveries` contract, whatever aggregators do.
+        """
         return not self.judges_for_receivers and await is_receiver(self.chain, consumer)
 
     def trusting(self, starter: Address) -> CallContract:
-        """The call, from the creator's account, that makes the contract treat them so."""
+        """Build the call with which a creator sponsors the executions that `starter` starts."""
         return self.call("setStarter", starter, True)
 
     async def executions_before(self, block: BlockNumber) -> int:
-        """How many executions had started before this block."""
+        """Return the number of executions that started before `block`."""
         return await self._count_until(BlockNumber(block - 1)) if block else 0
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
-        """The workflow of the execution."""
+        """Return the execution's workflow ID, or None if the execution is unknown."""
         view = await self.chain.execution(execution_id)
         return None if view is None else view.workflow_id
 
     async def number_of(self, execution_id: ExecutionId) -> int:
-        """The execution's number, counted from 1. Raises ChainError(UNKNOWN_EXECUTION) for an unknown id."""
+        """Return the execution's 1-based number. Raises `ChainError(UNKNOWN_EXECUTION)` for an unknown ID."""
         view = await self.chain.execution(execution_id)
         if view is not None:
             which = self.chain.chain_id, self.chain.state_machine, view, await self._count_until(None)
@@ -114,7 +118,10 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
 
     async def _count_until(self, block: BlockNumber | None) -> int:
-        """How many executions had started by the end of this block, or the newest: from storage, else from events."""
+        """Count the executions started up to and including `block` (None means the head block).
+
+        Reads the counter from contract storage, and falls back to counting events.
+        """
         count = await executions_until(self.chain, block)
         if count is not None:
             return count
@@ -124,7 +131,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         return sum([len(logs) async for _, logs in in_ranges(read, await self.chain.start_block(), last)])
 
     async def result_of(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
-        """A completed phase's full result, also where the state machine stores only the hash."""
+        """Return a completed phase's full result, even if the state machine stores only its hash."""
         phase = await self.chain.phase(execution_id, phase_index)
         if phase is None or not any(phase.result_hash):
             return None
@@ -135,9 +142,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     async def prepare(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
-        """Simulate the delivery.
+        """Simulate the delivery, and return the call to send or the reason why it would fail.
 
-        Raises ChainError(DELIVERY_UNPAID) if nobody pays for the delivery and such deliveries are skipped.
+        Raises `ChainError(DELIVERY_UNPAID)` if `only_paid` is set and the gas would not be reimbursed.
         """
         data = self.contract.call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
@@ -153,7 +160,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         return ready
 
     async def _with_limit(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
-        """Names the consumer's gas limit, if that may be the cause."""
+        """Add the consumer's gas limit to the error text if the consumer may have run out of gas."""
         if refusal.error != UNEXPLAINED:
             return refusal
         execution = await self.chain.execution(arguments.execution_id)
@@ -166,22 +173,22 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     async def _judged(
         self, arguments: DeliveryArguments, ready: DeliverResult
     ) -> DeliverResult | DeliveryRefusal:
-        """What an earlier contract should say of a result for a consumer written for CRE."""
+        """Reject a third party's result for a Chainlink CRE consumer, because an older contract does not."""
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
-            return DeliveryRefusal(Refused.TRY_AGAIN, "the endpoint does not know the execution yet")
+            return DeliveryRefusal(Refused.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
         if consumer is None or not await is_receiver(self.chain, consumer.account):
             return ready
         if await self.is_own_start(execution.workflow_id, execution.initiator):
             return replace(ready, is_judged=False)
-        error = f"a stranger started the execution: {execution.initiator}"
+        error = f"the execution was started by a third party: {execution.initiator}"
         return DeliveryRefusal(Refused.DECLINED, error, is_judged=False)
 
     async def _require_payment(
         self, arguments: DeliveryArguments, call: DeliverResult, sender: Address, after_pool: bool
     ) -> None:
-        """Raises ChainError(DELIVERY_UNPAID) unless the workflow's creator pays for all of its gas now."""
+        """Raise `ChainError(DELIVERY_UNPAID)` unless the workflow's creator would reimburse all of the delivery's gas."""
         phase, vault = await self.chain.phase(arguments.execution_id, arguments.phase_index), None
         workflow = None if phase is None else await self.chain.workflow(phase.workflow_id)
         if workflow is not None:
@@ -195,8 +202,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         cost = price * await self.chain.estimate_gas(call, sender, after_pool)
         if price > highest or cost > available:
             detail = (
-                f"It costs {ETHER.shown(cost)}. {workflow.creator} pays up to {ETHER.shown(available)} now, at no more "
-                f"than {highest / WEI_PER_GWEI:g} gwei."
+                f"The delivery costs {ETHER.shown(cost)}, but {workflow.creator} currently reimburses up to "
+                f"{ETHER.shown(available)}, at a gas price of at most {highest / WEI_PER_GWEI:g} gwei."
             )
             raise ChainError(Reason.DELIVERY_UNPAID, detail)
 
@@ -204,9 +211,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
 async def open_deliveries(
     chain: EvmChain, config: ChainConfig, only_paid: bool = False
 ) -> EvmDeliveries | None:
-    """The contract named in the settings; None without one.
+    """Return a client for the contract at `chain.deliveries`, or None if that setting is absent.
 
-    Raises ChainError(CONTRACT_MISSING) if there is no contract at the address, or it serves another state machine.
+    Raises `ChainError(CONTRACT_MISSING)` if the address has no contract or belongs to another state machine.
     """
     if config.deliveries is None:
         return None

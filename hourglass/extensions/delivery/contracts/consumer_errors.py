@@ -1,4 +1,4 @@
-"""Explains a consumer's error, and says whether a retry may help."""
+"""Decodes the revert data of a failed delivery and decides whether a retry can succeed."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -21,7 +21,7 @@ KNOWN = (
     "Governor",
     "Treasury",
 )
-"""The contracts that deliver, the ready-made consumers, and the state machine, which one of them calls."""
+"""Contracts whose errors are decoded: the delivery contracts, the bundled consumers and the state machine."""
 LEADS_TO = {
     "AlreadyDelivered": Refused.DELIVERED,
     "OtherNumber": Refused.MISCOUNTED,
@@ -35,22 +35,22 @@ LEADS_TO = {
     "NotAnAccount": Refused.HOPELESS,
     "NotOpen": Refused.HOPELESS,
 }
-"""Outcomes of known errors. All other errors may be temporary."""
+"""Delivery outcome for each known error. Any other error is treated as temporary and retried."""
 PANICS = {
     0x01: "an assertion failed",
     0x11: "a number overflowed",
-    0x12: "a division by zero",
+    0x12: "arithmetic overflow or underflow",
     0x21: "an invalid enum value",
     0x31: "pop on an empty array",
     0x32: "an index out of bounds",
     0x41: "too much memory was requested",
 }
 """Solidity's panic codes."""
-UNEXPLAINED = "it reverted without a reason, or ran out of gas"
+UNEXPLAINED = "the call reverted without a reason, or ran out of gas"
 
 
 def refusal_of(data: bytes) -> DeliveryRefusal:
-    """The refusal behind the revert data of `deliver`."""
+    """Convert the revert data of `deliver` to a `DeliveryRefusal`."""
     name, fields = load_contract("Deliveries").error(data)
     if name == "ConsumerFailed" and fields:
         _, reason = fields
@@ -61,7 +61,7 @@ def refusal_of(data: bytes) -> DeliveryRefusal:
 
 
 def error_text(data: bytes) -> str:
-    """An error in readable form. `data` may be truncated."""
+    """Format revert data as readable text. `data` may be truncated."""
     if not data:
         return UNEXPLAINED
     if data[:SELECTOR_BYTES] == ERROR:
@@ -77,7 +77,8 @@ def error_text(data: bytes) -> str:
 
 def _leads_to(reason: bytes) -> Refused:
     name, _ = error_among(KNOWN, reason) or ("", ())
-    # An error of Deliveries itself comes from a consumer that called it again: the consumer is at fault.
+    # These errors of `Deliveries` can only come from a consumer that re-entered it, so they say nothing about this
+    # delivery.
     found = LEADS_TO.get(name, Refused.TRY_AGAIN)
     return Refused.TRY_AGAIN if found in (Refused.DELIVERED, Refused.MISCOUNTED) else found
 
@@ -87,7 +88,7 @@ def _named(data: bytes) -> tuple[str, Sequence[Any]]:
 
 
 def _text_in(data: bytes) -> str:
-    """The text of an Error(string), possibly truncated."""
+    """Decode the message of an `Error(string)`, which may be truncated."""
     start = 2 * WORD_BYTES
     length = int.from_bytes(data[WORD_BYTES:start], "big")
     text = data[start : start + length].decode("utf-8", "replace")
@@ -95,5 +96,5 @@ def _text_in(data: bytes) -> str:
 
 
 def _printable(text: str) -> str:
-    """Escapes control characters: anybody may have written the text, and it goes to logs and terminals."""
+    """Replace control characters with spaces, because the text is untrusted and goes to logs and terminals."""
     return "".join(letter if letter.isprintable() else " " for letter in text)

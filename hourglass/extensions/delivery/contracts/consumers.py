@@ -1,4 +1,4 @@
-"""Registers a definition's consumers with the contract `Deliveries`."""
+"""Registers a workflow definition's consumer contracts with the `Deliveries` contract."""
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -14,7 +14,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, Wo
 
 
 async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliveries:
-    """The contract named in the settings. Raises ConfigError(INVALID_CONFIG) without one."""
+    """Return a client for `chain.deliveries`. Raises `ConfigError(INVALID_CONFIG)` if that setting is absent."""
     found = await open_deliveries(chain, config)
     if found is None:
         raise ConfigError(
@@ -28,7 +28,7 @@ async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliver
 async def deliveries_for(
     definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
 ) -> EvmDeliveries | None:
-    """The same; None if it is missing and the definition does not need it."""
+    """Return a client for `chain.deliveries`, or None if the setting is absent and the workflow has no consumers."""
     return await (require_deliveries if definition.consumers else open_deliveries)(chain, config)
 
 
@@ -38,9 +38,10 @@ async def name_consumers(
     workflow_id: WorkflowId,
     definition: WorkflowDefinition,
 ) -> int:
-    """Set the registered workflow's consumers as this definition says; returns the gas used, 0 if nothing changed.
+    """Update a registered workflow's on-chain consumers to match `definition`.
 
-    It may be repeated after an interruption. Raises ChainError.
+    Returns the gas used, which is 0 if nothing changed. The function is idempotent, so it can be called again after an
+    interruption. Raises `ChainError`.
     """
     if deliveries is None:
         return 0
@@ -58,7 +59,7 @@ async def name_consumers(
 def naming(
     deliveries: Address, workflow_id: WorkflowId, phase_index: PhaseIndex, wanted: Consumer | None
 ) -> CallContract:
-    """The call that sets this consumer for the phase's results; None: removes it."""
+    """Build the `setConsumer` call for a phase. If `wanted` is None, the call removes the phase's consumer."""
     named = wanted or Consumer(ZERO_ADDRESS)
     data = load_contract("Deliveries").call(
         "setConsumer", workflow_id, phase_index, str(named.account), named.gas_limit

@@ -1,5 +1,4 @@
-"""Finds an execution's number among all of its state machine. No view returns it, but the execution's id contains
-it."""
+"""Recovers an execution's sequence number. No contract view returns the number, but the execution ID is a hash of it."""
 
 from typing import TYPE_CHECKING
 
@@ -12,14 +11,16 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
 COUNT_SLOT = 0x4C0FE64D2A4BE66D5B1B91B45209EF06CEB8EB01645E05A767E4E6568282C401
-"""`executionCount` of `WorkflowStateMachineStorage`, in all releases: the second word of its namespace."""
+"""Storage slot of `WorkflowStateMachineStorage.executionCount`: the second word of the namespace in all releases."""
 COUNT_OFFSET, COUNT_BYTES = 4, 8
-"""Position in the word: a 20-byte address follows it."""
+"""Byte offset and length of the counter within the storage word. A 20-byte address follows the counter."""
 
 
 async def executions_until(chain: "EvmChain", block: BlockNumber | None) -> int | None:
-    """How many executions had started by the end of this block, from the state machine's storage; None if the endpoint
-    does not tell. `block` None: the latest."""
+    """Read from storage how many executions had started by the end of `block` (None means the latest block).
+
+    Returns None if the RPC endpoint rejects the request or returns an invalid response.
+    """
     at = "latest" if block is None else hex(block)
     try:
         word = await chain.rpc.request("eth_getStorageAt", str(chain.state_machine), hex(COUNT_SLOT), at)
@@ -29,16 +30,16 @@ async def executions_until(chain: "EvmChain", block: BlockNumber | None) -> int 
 
 
 def count_in(word: bytes) -> int:
-    """How many executions have started, from that word of storage."""
+    """Extract the execution counter from its storage word."""
     return int.from_bytes(word[COUNT_OFFSET : COUNT_OFFSET + COUNT_BYTES], "big")
 
 
 def number_among(
     chain_id: ChainId, state_machine: Address, execution: ExecutionView, count: int
 ) -> int | None:
-    """The execution's number, at most `count`; None if none matches. The search begins with the latest.
+    """Find the execution's number by trying `count`, `count - 1` and so on. Return None if no number matches.
 
-    Computes ids as `digests.execution_id`, but ten times as fast for many numbers: a million take some seconds.
+    Computes the same IDs as `digests.execution_id`, about ten times faster: a million candidates take a few seconds.
     """
     before = b"".join(
         (

@@ -3,7 +3,9 @@
 from hourglass.chain.transactions.measured_gas import Cost
 
 DELIVER = Cost(116_633, 0)
-"""A delivery, beside what its consumer takes: "deliver, to a bare consumer" of `hourglass bench gas`. The first of 256
-executions takes a slot."""
+"""Gas of a delivery, excluding the consumer's own gas ("deliver, to a bare consumer" in `hourglass bench gas`).
+
+One delivery per 256 executions also allocates a storage slot.
+"""
 SET_CONSUMER = Cost(76_854, 1)
-"""Naming a phase's consumer: "setConsumer" of `hourglass bench gas`."""
+"""Gas of setting a phase's consumer ("setConsumer" in `hourglass bench gas`)."""

@@ -1,4 +1,4 @@
-"""The contract `Deliveries` as the rest of the system sees it: it calls consumers with certified results."""
+"""Interface and data types for the `Deliveries` contract, which calls consumer contracts with certified results."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -20,17 +20,17 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(frozen=True, slots=True)
 class ConsumerSet:
-    """The workflow's creator named a consumer for a phase."""
+    """Event emitted when a workflow's creator sets or removes a phase's consumer contract."""
 
     workflow_id: WorkflowId
     phase_index: PhaseIndex
     consumer: Consumer | None
-    """None: the consumer was removed."""
+    """The new consumer, or None if the consumer was removed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Delivered:
-    """A consumer has processed a phase's result."""
+    """Event emitted when a consumer contract has processed a phase's result."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -50,99 +50,103 @@ class LoggedDeliveryEvent:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryArguments:
-    """The arguments of `deliver`: a result that is to be delivered to its consumer."""
+    """The arguments of `Deliveries.deliver`, which identify a phase result to deliver."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
     number: int
-    """The execution's number, counted from 1 over all executions of the state machine."""
+    """The execution's 1-based sequence number among all executions of the state machine."""
     result: bytes
     workflow_id: WorkflowId | None = field(default=None, compare=False)
-    """The execution's workflow, if events have told it."""
+    """The execution's workflow ID, if it is known from events."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeliverResult(CallContract):
-    """`deliver`, ready to be sent."""
+    """A successfully simulated `deliver` call that is ready to send."""
 
     is_single_use = True
     is_reimbursable = True
 
     min_gas: int = field(default=0, compare=False)
-    """The gas that the transaction must offer. It uses less: the contract checks that the consumer gets its full
-    allowance."""
+    """The minimum gas limit of the transaction.
+
+    Actual usage is lower, because the contract requires that the consumer's full gas limit is available.
+    """
     is_judged: bool = field(default=True, compare=False)
-    """Does the contract, or the consumer, refuse strangers' and old results? If not, the sender has to."""
+    """True if the contract or consumer rejects third-party and stale results. If False, the sender must filter them."""
 
 
 class Refused(Enum):
-    """Outcomes of a refused delivery."""
+    """Classification of a delivery that reverts."""
 
     DELIVERED = "delivered"
     """The consumer has already processed the result."""
     TRY_AGAIN = "try again"
-    """The consumer may accept it later."""
+    """The consumer may accept the result on a later retry."""
     HOPELESS = "hopeless"
-    """This consumer will never accept it."""
+    """The consumer will never accept the result."""
     DECLINED = "declined"
-    """The consumer does not need it: a later result is in effect, or it does not trust the account that started the
-    execution."""
+    """The consumer does not need the result: it already has a later one, or does not trust the execution's initiator.
+    """
     MISCOUNTED = "miscounted"
-    """The execution has another number: some events were missed."""
+    """The execution number is wrong, which means that this node missed some events."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryRefusal:
-    """Why a delivery would fail now."""
+    """The reason why a delivery would currently fail."""
 
     leads_to: Refused
     error: str
-    """The decoded error; the consumer's, if it was called."""
+    """The decoded revert error. If the consumer was called, this is the consumer's error."""
     reason: Reason = field(default=Reason.CONSUMER_FAILED, compare=False)
-    """Another one if the consumer has no part in it."""
+    """The reason code. It differs from `CONSUMER_FAILED` if the consumer did not cause the failure."""
     is_judged: bool = field(default=True, compare=False)
-    """False: only this program refuses it, and strangers can deliver it all the same."""
+    """False if only this node rejects the delivery, so that a third party could still deliver the result."""
 
 
 class Deliveries(Protocol):
-    """`Deliveries` and its state machine, on one chain. Every method may raise ChainError."""
+    """Interface to a `Deliveries` contract and its state machine. Every method may raise `ChainError`."""
 
     @property
     def address(self) -> Address:
-        """The contract's own address."""
+        """The address of the `Deliveries` contract."""
         ...
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
-        """Consumers that were named, and deliveries, in these blocks, in order."""
+        """Return the `ConsumerSet` and `Delivered` events of blocks `first` to `last`, in order."""
         ...
 
     async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
-        """The same in exactly this block, by its hash."""
+        """Return the `ConsumerSet` and `Delivered` events of a single block, queried by block hash."""
         ...
 
     async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
-        """The consumer that is called with the phase's results now."""
+        """Return the consumer that currently receives the phase's results, or None."""
         ...
 
     async def executions_before(self, block: BlockNumber) -> int:
-        """How many executions had started before this block, which is one of the latest."""
+        """Return the number of executions that started before `block`, which must be a recent block."""
         ...
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
-        """The workflow of the execution; None for an unknown id."""
+        """Return the execution's workflow ID, or None if the execution is unknown."""
         ...
 
     async def number_of(self, execution_id: ExecutionId) -> int:
-        """The execution's number, counted from 1. Raises ChainError(UNKNOWN_EXECUTION) for an unknown id."""
+        """Return the execution's 1-based number. Raises `ChainError(UNKNOWN_EXECUTION)` for an unknown ID."""
         ...
 
     async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Does the workflow's creator answer for executions that this account starts?"""
+        """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         ...
 
     async def prepare(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
-        """Simulate the delivery, now or after the endpoint's pending transactions: the call to send, or why it would
-        fail."""
+        """Simulate the delivery, and return the call to send or the reason why it would fail.
+
+        With `after_pool`, the simulation runs on the pending block, after the transactions in the endpoint's mempool.
+        """
         ...

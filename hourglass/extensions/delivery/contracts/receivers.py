@@ -1,7 +1,8 @@
-"""Consumers written for Chainlink's CRE, behind a `Deliveries` that does not judge for them.
+"""Detects Chainlink CRE consumers that an older `Deliveries` contract leaves unprotected.
 
-They are told neither who started an execution nor its number. An earlier `Deliveries` lets anybody have them act on an
-execution of their own, or on an old result after a newer one.
+A CRE consumer receives neither the execution's initiator nor its number, so it cannot check them. With an older
+`Deliveries` contract, anyone can deliver the result of their own execution to such a consumer, or deliver a stale
+result after a newer one.
 """
 
 from typing import TYPE_CHECKING
@@ -18,15 +19,18 @@ if TYPE_CHECKING:
 RESULT_CONSUMER = keccak(
     b"onResult((bytes32,uint64,bytes32,address,string,uint32,address,uint64,uint32,uint64,bytes,bytes))"
 )[:SELECTOR_BYTES]
-"""ERC-165's id of IResultConsumer, which has one function."""
+"""The ERC-165 interface ID of `IResultConsumer`, which equals the selector of its only function."""
 REMEDY = (
-    "strangers can have it act, since `chain.deliveries` names an earlier contract. Move to a new one: "
-    "docs/contracts.md#deliveries"
+    "third parties can deliver results to this consumer, because `chain.deliveries` points to an older contract. "
+    "Migrate to a new contract: docs/contracts.md#deliveries"
 )
 
 
 async def judges_for_receivers(chain: "EvmChain", deliveries: Address) -> bool:
-    """Does this `Deliveries` keep strangers' and old results from such consumers? Earlier ones lack `namedAt`."""
+    """Return True if the contract protects CRE consumers from third-party and stale results.
+
+    Older releases do not, and are recognized by their lack of the `namedAt` view.
+    """
     try:
         await chain.view(load_contract("Deliveries"), deliveries, "namedAt", bytes(WORD_BYTES), 0)
     except RevertedError:
@@ -35,7 +39,7 @@ async def judges_for_receivers(chain: "EvmChain", deliveries: Address) -> bool:
 
 
 async def is_receiver(chain: "EvmChain", consumer: Address) -> bool:
-    """Was the consumer written for CRE? False also if there is no contract."""
+    """Return True if the consumer is a Chainlink CRE receiver. Return False if the address has no contract."""
     try:
         (judges,) = await chain.view(
             load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER

@@ -7,18 +7,18 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.loop_time import loop_time
 
 FRESH_S = 2.0
-"""The lifetime of an answer. A result that is delivered in the meantime is rejected when it is simulated."""
+"""Cache lifetime in seconds. If a result is delivered within that time, simulation rejects a second delivery."""
 MAX_ANSWERS = 1_024
 
 
 @dataclass(slots=True)
 class RecentViews:
-    """The recent answers of one contract."""
+    """A short-lived cache of one contract's view results."""
 
     _answers: dict[tuple[Any, ...], tuple[float, Any]] = field(default_factory=dict)
 
     async def read_one(self, contract: DeployedContract, function: str, *arguments: Any) -> Any:
-        """Like `DeployedContract.read_one`, but the answer may be `FRESH_S` old."""
+        """Call `DeployedContract.read_one`, or return a cached value that is less than `CACHE_TTL_S` seconds old."""
         key = function, *arguments
         if key in self._answers and loop_time() - self._answers[key][0] < FRESH_S:
             return self._answers[key][1]

@@ -1,4 +1,4 @@
-"""Registers a definition's consumers on other chains with the contract `Reports`."""
+"""Registers a workflow definition's destination-chain consumers with the `Reports` contract."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -17,9 +17,9 @@ from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
 async def reports_for(
     definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
 ) -> EvmReports | None:
-    """The contract named in the settings; None if it is missing and the definition does not need it.
+    """Return a client for `chain.reports`, or None if that setting is absent.
 
-    Raises ConfigError(INVALID_CONFIG) if it does.
+    Raises `ConfigError(INVALID_CONFIG)` if the setting is absent and the workflow has cross-chain consumers.
     """
     found = await open_reports(chain, config)
     if found is None and definition.remote_consumers:
@@ -38,10 +38,11 @@ async def name_remote_consumers(
     definition: WorkflowDefinition,
     others: Iterable[int] = (),
 ) -> int:
-    """Set the registered workflow's consumers on other chains as this definition says.
+    """Update a registered workflow's destination-chain consumers to match `definition`.
 
-    Returns the gas used, 0 if nothing changed. `others`: chains of which the definition may name no consumer any more.
-    It may be repeated after an interruption. Raises ChainError.
+    `others` lists additional chain IDs to check, so that consumers dropped from the definition are removed. Returns the
+    gas used, which is 0 if nothing changed. The function is idempotent, so it can be called again after an
+    interruption. Raises `ChainError`.
     """
     if reports is None:
         return 0

@@ -1,4 +1,4 @@
-"""The contract `RemoteDeliveries` on another chain, through an endpoint of that chain."""
+"""JSON-RPC client for the `RemoteDeliveries` contract on a destination chain."""
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
@@ -39,7 +39,7 @@ TERMS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold"
 
 @dataclass(slots=True)
 class EvmRemoteDeliveries(DeployedContract):
-    """A `port.RemoteDeliveries`. It sends no request before it is asked something: the chain may be down."""
+    """Implements `port.RemoteDeliveries`. Construction sends no request, because the destination chain may be down."""
 
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
     _terms: RemoteTerms | None = field(default=None, init=False)
@@ -47,12 +47,14 @@ class EvmRemoteDeliveries(DeployedContract):
 
     @property
     def chain_id(self) -> ChainId:
-        """The other chain."""
+        """The ID of the destination chain."""
         return self.chain.chain_id
 
     async def terms(self) -> RemoteTerms:
-        """What the contract believes. At a wrong endpoint or address it raises ChainError(WRONG_CHAIN |
-        CONTRACT_MISSING)."""
+        """Return the contract's immutable configuration, which is cached after the first read.
+
+        Raises `ChainError(WRONG_CHAIN | CONTRACT_MISSING)` if the RPC endpoint or the address is wrong.
+        """
         if self._terms is None:
             with self._named():
                 await self.chain.check_id()
@@ -68,7 +70,7 @@ class EvmRemoteDeliveries(DeployedContract):
             return None
 
     async def newest_table(self) -> ReferenceTimestamp:
-        """The stake table by which the contract judges now."""
+        """Return the reference timestamp of the operator table that the contract currently verifies against."""
         terms = await self.terms()
         with self._named():
             (newest,) = await self.chain.view(
@@ -86,9 +88,10 @@ class EvmRemoteDeliveries(DeployedContract):
         number: int,
         named: NamedConsumer | None = None,
     ) -> bool:
-        """Return True if the result was delivered; with `named`, only if that consumer can no longer get it.
+        """Return True if the result was delivered. With `named`, also require that this consumer cannot receive it
+        again.
 
-        One request covers 256 executions.
+        A single RPC request covers 256 executions.
         """
         word, bit = divmod(number, WORD_BITS)
         function = "deliveredAmong" if named is None else "deliveredAmongFor"
@@ -99,12 +102,13 @@ class EvmRemoteDeliveries(DeployedContract):
     async def prepare(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
-        """Simulate the delivery."""
+        """Simulate the delivery of a report, and return the call to send or the reason why it would fail."""
         data = self.contract.call("deliver", report, certificate)
         with self._named():
             found = await gas_to_deliver(self.chain, self.address, data, sender)
             if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:
-                # The table was replaced or disabled meanwhile, say: the consumer is never given up for that.
+                # The consumer is not at fault (for example, the table was replaced or disabled), so the delivery must
+                # not be abandoned.
                 raise ChainError(found.reason, found.error)
         if isinstance(found, DeliveryRefusal):
             return found
@@ -112,7 +116,7 @@ class EvmRemoteDeliveries(DeployedContract):
 
     @contextmanager
     def _named(self) -> Iterator[None]:
-        """Name the chain and its settings in errors: a node may serve several."""
+        """Add the chain ID and its settings to errors, because a node may serve several destination chains."""
         try:
             with advised(partial(destination_advice, self.chain_id)):
                 yield
@@ -123,12 +127,15 @@ class EvmRemoteDeliveries(DeployedContract):
 
 @asynccontextmanager
 async def open_remote(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
-    """Open the contract at `state_machine` of these settings, without a request. `monotonic`: for commands."""
+    """Open a client for the contract at `config.state_machine`, without sending a request.
+
+    CLI commands pass `monotonic=True`.
+    """
     async with AsyncExitStack() as stack:
         opened = await open_endpoints(config, stack, monotonic=monotonic, lazy=True)
         rpc = AdvisedRequests(opened, config.advice_for)
         address = Address.parse(config.state_machine)
-        # Its state machine is nobody's: no event of the contract is taken for one of a workflow.
+        # The destination chain has no state machine. This address emits no workflow events, so none are decoded.
         chain = EvmChain(rpc, ChainId(config.chain_id), address, load_contract("WorkflowStateMachine"))
         chain.max_lag = config.max_lag
         yield EvmRemoteDeliveries(chain, address)

@@ -1,4 +1,4 @@
-"""The contract `Reports` on the state machine's chain, through the same endpoint as the state machine."""
+"""JSON-RPC client for the `Reports` contract on the source chain. It shares the state machine's RPC endpoint."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -26,13 +26,13 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(slots=True)
 class EvmReports(FollowedContract[LoggedNaming]):
-    """A `port.Reports`."""
+    """Implements the `port.Reports` protocol for a deployed contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Reports"), init=False)
     _recent: RecentViews = field(default_factory=RecentViews, init=False)
 
     def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedNaming:
-        """A consumer that was named: the contract has no other event."""
+        """Decode a `ConsumerSet` log, which is the contract's only event."""
         consumer = _consumer(f["consumer"], f["gasLimit"], f["chainId"], f["confirmations"])
         event = ConsumerSet(f["workflowId"], f["phaseIndex"], consumer)
         return LoggedNaming(*decoding.standing(log), f["chainId"], event)
@@ -40,7 +40,7 @@ class EvmReports(FollowedContract[LoggedNaming]):
     async def consumer_of(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
-        """The consumer on that chain that is called with the phase's results now."""
+        """Return the consumer on `chain_id` that currently receives the phase's results, or None."""
         found = await self.read_one("consumerOf", workflow_id, phase_index, chain_id)
         account, gas_limit, _, confirmations = found
         return _consumer(account, gas_limit, chain_id, confirmations)
@@ -48,29 +48,29 @@ class EvmReports(FollowedContract[LoggedNaming]):
     async def named(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> NamedConsumer:
-        """The consumer's account, and the time at which it was named. The answer may be a few seconds old."""
+        """Return the consumer's address and the time at which it was set. The value may be a few seconds old."""
         found = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
         account, _, named_at, _ = found
         return NamedConsumer(account, named_at)
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
-        """What that chain is to be told of the result now, as the ABI decodes it."""
+        """Return the ABI-decoded cross-chain report of a result for the destination chain `chain_id`."""
         which = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         return cast("Sequence[Any]", await self.read_one("reportOf", chain_id, *which))
 
     def naming(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId, wanted: Consumer | None
     ) -> CallContract:
-        """The call that names this consumer on that chain; None: removes it."""
+        """Build the `setConsumer` call for a destination chain. If `wanted` is None, the call removes the consumer."""
         named = wanted or Consumer(ZERO_ADDRESS)
         which = workflow_id, phase_index, chain_id
         return self.call("setConsumer", *which, named.account, named.gas_limit, named.confirmations or 0)
 
 
 async def open_reports(chain: EvmChain, config: ChainConfig) -> EvmReports | None:
-    """The contract named in the settings; None without one.
+    """Return a client for the contract at `chain.reports`, or None if that setting is absent.
 
-    Raises ChainError(CONTRACT_MISSING) if there is no contract at the address, or it serves another state machine.
+    Raises `ChainError(CONTRACT_MISSING)` if the address has no contract or belongs to another state machine.
     """
     if config.reports is None:
         return None

@@ -1,4 +1,4 @@
-"""The contracts `Reports` and `RemoteDeliveries` as the rest of the system sees them."""
+"""Interfaces and data types for the cross-chain delivery contracts `Reports` and `RemoteDeliveries`."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(frozen=True, slots=True)
 class LoggedNaming:
-    """The workflow's creator named a consumer on another chain, with the event's position in this one."""
+    """A `ConsumerSet` event for a destination chain, with the log's position on the source chain."""
 
     block: BlockNumber
     block_hash: bytes
@@ -40,16 +40,16 @@ class LoggedNaming:
 
 @dataclass(frozen=True, slots=True)
 class DeliverReport(DeliverResult):
-    """`RemoteDeliveries.deliver`, ready to be sent."""
+    """A successfully simulated `RemoteDeliveries.deliver` call that is ready to send."""
 
     is_reimbursable = False
 
     execution_id: ExecutionId = field(default=ExecutionId(b""), compare=False)
-    """The execution whose result it is."""
+    """The execution whose result the report carries."""
 
 
 class NamedConsumer(NamedTuple):
-    """A consumer's account, and the chain time at which the workflow's creator named it."""
+    """A consumer's address and the block timestamp at which the workflow's creator set the consumer."""
 
     account: Address
     named_at: int
@@ -64,11 +64,11 @@ class RemoteLimits(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RemoteTerms:
-    """What a `RemoteDeliveries` believes, fixed when it was deployed."""
+    """The configuration of a `RemoteDeliveries` contract, fixed at deployment."""
 
     home_chain: ChainId
     reports: Address
-    """The contract there whose word it takes."""
+    """The address of the trusted `Reports` contract on the source chain."""
     verifier: Address
     operator_set: OperatorSetId
     threshold: BasisPoints
@@ -77,58 +77,66 @@ class RemoteTerms:
 
 
 class Reports(Protocol):
-    """`Reports`, on the state machine's chain. Every method may raise ChainError."""
+    """Interface to the `Reports` contract on the source chain. Every method may raise `ChainError`."""
 
     @property
     def address(self) -> Address:
-        """The contract's own address."""
+        """The address of the `Reports` contract."""
         ...
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedNaming, ...]:
-        """Consumers that were named in these blocks, in order."""
+        """Return the `ConsumerSet` events of blocks `first` to `last`, in order."""
         ...
 
     async def events_of(self, block: Block) -> tuple[LoggedNaming, ...]:
-        """The same in exactly this block, by its hash."""
+        """Return the `ConsumerSet` events of a single block, queried by block hash."""
         ...
 
     async def consumer_of(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
-        """The consumer on that chain that is called with the phase's results now."""
+        """Return the consumer on `chain_id` that currently receives the phase's results, or None."""
         ...
 
     async def named(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> NamedConsumer:
-        """The consumer's account, and the time at which it was named. The answer may be a few seconds old."""
+        """Return the consumer's address and the time at which it was set. The value may be a few seconds old."""
         ...
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
-        """What that chain is to be told of the result now, as the ABI decodes it. Raises RevertedError if it is told
-        nothing."""
+        """Return the ABI-decoded cross-chain report of a result for the destination chain `chain_id`.
+
+        Raises `RevertedError` if the contract has no report for the result.
+        """
         ...
 
 
 class RemoteDeliveries(Protocol):
-    """`RemoteDeliveries`, on another chain. Every method may raise ChainError, whose detail names the chain."""
+    """Interface to the `RemoteDeliveries` contract on a destination chain.
+
+    Every method may raise `ChainError`, whose detail includes the chain ID.
+    """
 
     @property
     def chain_id(self) -> ChainId:
-        """The other chain."""
+        """The ID of the destination chain."""
         ...
 
     @property
     def address(self) -> Address:
-        """The contract's own address."""
+        """The address of the `RemoteDeliveries` contract."""
         ...
 
     async def terms(self) -> RemoteTerms:
-        """What the contract believes; read once."""
+        """Return the contract's immutable configuration, which is cached after the first read."""
         ...
 
     async def newest_table(self) -> ReferenceTimestamp:
-        """The stake table by which the contract judges now. Raises ChainError(TABLE_UNAVAILABLE) without one."""
+        """Return the reference timestamp of the operator table that the contract currently verifies against.
+
+        Raises `ChainError(TABLE_UNAVAILABLE)` if the destination chain has no table yet.
+        """
         ...
 
     async def is_delivered(
@@ -140,21 +148,25 @@ class RemoteDeliveries(Protocol):
     ) -> bool:
         """Return True if the phase's result in the execution with this number was delivered.
 
-        With `named`, a delivery to a predecessor after its replacement does not count. That needs `terms().limits`.
+        With `named`, a delivery to a previous consumer after it was replaced does not count. Only contracts that have
+        `terms().limits` support `named`.
         """
         ...
 
     async def prepare(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
-        """Simulate the delivery: the call to send, or why it would fail. `certificate`: as the verifier reads it."""
+        """Simulate the delivery of a report, and return the call to send or the reason why it would fail.
+
+        `certificate` must be encoded in the verifier contract's format.
+        """
         ...
 
 
 async def is_settled(
     reports: Reports, remote: RemoteDeliveries, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int
 ) -> bool:
-    """Return True if the result was delivered and the current consumer can no longer get it. Raises ChainError."""
+    """Return True if the result was delivered and the current consumer cannot receive it again. Raises `ChainError`."""
     if not await remote.is_delivered(workflow_id, phase_index, number):
         return False
     if (await remote.terms()).limits is None:

@@ -1,4 +1,4 @@
-"""Simulates a delivery, and explains a refusal."""
+"""Simulates a delivery with `eth_estimateGas` and decodes the error if the call reverts."""
 
 from typing import TYPE_CHECKING
 
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
 async def gas_to_deliver(
     chain: "EvmChain", to: Address, data: bytes, sender: Address, after_pool: bool = False
 ) -> int | DeliveryRefusal:
-    """The gas that the transaction must offer, or why it would fail; `after_pool`: after the endpoint's pending
-    transactions. Raises ChainError.
+    """Return the gas limit that the delivery needs, or the reason why it would revert. Raises `ChainError`.
 
-    eth_estimateGas finds more than is used, since the contract checks that the consumer gets its full allowance.
+    With `after_pool`, the simulation runs on the pending block. The estimate exceeds actual usage, because the contract
+    requires that the consumer's full gas limit is available.
     """
     transaction = {
         "from": str(sender),
         "to": str(to),
         "data": "0x" + data.hex(),
-        # Above it, a call's gas limit would not limit what the consumer stores (EIP-8037).
+        # Above this cap, a call's gas limit would not bound the storage that the consumer creates (EIP-8037).
         "gas": hex(GAS_CAP),
     }
     try:
@@ -41,5 +41,5 @@ async def gas_to_deliver(
     try:
         return int(found, 16)
     except (TypeError, ValueError) as error:
-        detail = f"{masked(chain.rpc.url)} gave an invalid answer to eth_estimateGas."
+        detail = f"{masked(chain.rpc.url)} returned an invalid response to eth_estimateGas."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error

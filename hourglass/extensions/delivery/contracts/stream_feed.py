@@ -1,4 +1,4 @@
-"""The contract `StreamFeed`, on any chain, for those who bring it values."""
+"""Reads a `StreamFeed` contract on any chain and builds the calls that update it."""
 
 from dataclasses import dataclass
 
@@ -15,15 +15,15 @@ from hourglass.workflow.identifiers import Address
 
 @dataclass(frozen=True, slots=True)
 class FeedState:
-    """A feed as of one block."""
+    """The state of a `StreamFeed` contract at one block."""
 
     latest: Answer
     payload_hash: bytes
-    """The hash of the payload whose values it takes."""
+    """The feed accepts values only from executions whose payload has this hash."""
 
 
 async def read_feed(chain: Chain, feed: Address) -> FeedState:
-    """The feed now. Raises ChainError, with CONTRACT_MISSING if the address has another contract, or none."""
+    """Read the feed at the head block. Raises `ChainError(CONTRACT_MISSING)` if the address is not a `StreamFeed`."""
     contract, head = load_contract("StreamFeed"), await chain.head()
     views = "latestAnswer", "latestRound", "payloadHash"
     try:
@@ -36,5 +36,5 @@ async def read_feed(chain: Chain, feed: Address) -> FeedState:
 
 
 def updating(feed: Address, proof: StreamProof) -> CallContract:
-    """The call that brings it this value."""
+    """Build the `StreamFeed.update` call that submits a certified value."""
     return CallContract(feed, load_contract("StreamFeed").call("update", proof.encode()))

@@ -1,6 +1,7 @@
-"""Results for consumer contracts: each that is owed (owed_results.py) is simulated, and sent if the consumer takes it.
+"""The aggregator job that delivers certified results to consumer contracts.
 
-No phase waits for a consumer, but one whose condition is a delivery.
+The job simulates each pending delivery (see `pending_results.py`) and sends it if the consumer accepts the result.
+Phases do not wait for deliveries, unless a phase has a delivery as its condition.
 """
 
 import asyncio
@@ -34,18 +35,18 @@ from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 OWNERS_AGAIN_S = 60.0
-"""After it could not be found out who has started executions. That decides the order of results only."""
+"""Retry delay after a failure to read which initiators are sponsored. Sponsorship only affects delivery order."""
 POOL_LOOKS, POOL_LOOK_S = 12, 0.25
-"""How often, and how many seconds apart, an endpoint is asked for what a result in its pool leads to."""
+"""Number and interval (seconds) of simulations while waiting for a result to reach the endpoint's mempool."""
 LATEST = Span(1_000, 1_000)
-"""Earlier ones whose results are known before any is delivered: most that are owed at a start have just completed."""
+"""History to backfill before the first delivery. Most deliveries that are pending at startup are recent."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(eq=False, kw_only=True)
 class DeliveryWork(Work[OwedResult]):
-    """Owned by the event loop."""
+    """Delivers pending results on one chain. Must only be used from the event loop."""
 
     at_once = 32
     for_creators = 24
@@ -55,43 +56,47 @@ class DeliveryWork(Work[OwedResult]):
     send: SendCall
     waits: Waits = DELIVERY
     delivered: Callable[[ExecutionId], None] = lambda _: None
-    """Told of each execution in which a consumer has just acted on a result, whoever delivered it."""
+    """Callback invoked with the execution ID when a consumer processes a result, whichever node delivered it."""
     read_again: Callable[[], None] = lambda: None
-    """Has the chain's history read again: events must have been left out."""
+    """Callback that triggers a rescan of the chain's history after missed events are detected."""
     is_stream: Callable[[WorkflowId, PhaseIndex], Awaitable[bool]] | None = None
-    """Is the phase a stream? Its feeds get values (`stream_feeds.py`), and not its result. None: no phase is."""
+    """Returns True for a stream phase, whose feed receives values (`stream_feeds.py`) instead of the phase's result.
+
+    None means that no phase is a stream.
+    """
     owed: OwedResults = field(default_factory=OwedResults)
     given_up: int = 0
-    """Deliveries, since the start."""
+    """The number of deliveries abandoned since the node started."""
     _is_following: bool = False
-    """Has it caught up with the newest block?"""
+    """True once the job has caught up with the head block."""
     _has_read_latest: bool = False
-    """The latest earlier results, too: those of one workflow arrive in order, if they can."""
+    """True once recent history is backfilled. Deliveries wait for the backfill, to keep a workflow's results in order.
+    """
     _unprotected: set[Place] = field(default_factory=set)
-    """The places whose consumers strangers can have act, and of which the log has said so."""
+    """Phases for which the job has already logged that third parties can deliver to the consumer."""
     _latest: dict[Place, asyncio.Event] = field(default_factory=dict)
-    """Set once the latest result that was chosen for a consumer has been simulated."""
+    """For each phase, an event that is set when its most recently scheduled delivery has been simulated."""
     _order: dict[OwedResult, tuple[asyncio.Event | None, asyncio.Event]] = field(default_factory=dict)
-    """The event of the result before each that is under way, and its own."""
+    """For each in-flight delivery, the "simulated" events of the preceding delivery and of the delivery itself."""
     _unknown: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when events may not tell all about a result."""
+    """Set when a result may need data that events do not provide and that must be read from the contracts."""
 
-    # ── What is owed ──────────────────────────────────────────────────────────────────────────────────
+    # ── Tracking pending deliveries ───────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
-        """Read the events anew."""
+        """Discard all state and start following events from block `first`."""
         self.owed = OwedResults(first, self.waits)
         self._is_following = self._has_read_latest = False
 
     def add(self, logged: Any) -> None:
-        """An event."""
+        """Apply a new chain event to the set of pending deliveries."""
         if isinstance(logged, LoggedEvent | LoggedDeliveryEvent):
             self.owed.add(logged.block, logged.event, self.now)
             if isinstance(logged.event, Delivered) and self._is_following:
                 self.delivered(logged.event.execution_id)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """What happened before."""
+        """Apply a batch of backfilled historical events."""
         events = [
             (one.block, one.event)
             for one in earlier.events
@@ -103,11 +108,11 @@ class DeliveryWork(Work[OwedResult]):
         self._look()
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """After a reorg."""
+        """Undo the events of blocks that a reorg removed."""
         self.owed.rewind(first_removed, self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Results may have become due."""
+        """Wake the job on a new head block, because deliveries may have become due."""
         self._is_following = True
         self.owed.rewind_blocks = REWIND.blocks(head.block_s)
         self._look()
@@ -118,11 +123,11 @@ class DeliveryWork(Work[OwedResult]):
             self.news.set()
 
     def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """What events do not tell."""
+        """Return the background tasks that read from the contracts the data that events do not provide."""
         return self._learn(), self._learn_owners()
 
     async def _learn(self) -> None:
-        """Ask for what events have not told yet of new results."""
+        """Read the missing workflow IDs, execution numbers and consumers of new results from the contracts."""
         while True:
             await self._unknown.wait()
             self._unknown.clear()
@@ -156,15 +161,18 @@ class DeliveryWork(Work[OwedResult]):
                 await asyncio.sleep(OWNERS_AGAIN_S)
             await asyncio.sleep(1.0)
 
-    # ── Bringing it ───────────────────────────────────────────────────────────────────────────────────
+    # ── Sending deliveries ────────────────────────────────────────────────────────────────────────────
 
     def due(self) -> Iterable[OwedResult]:
-        """All that is owed, in the order of completion."""
+        """Return the pending deliveries in the order in which their phases completed."""
         return self.owed.open() if self._has_read_latest else ()
 
     def ready_at(self, one: OwedResult) -> float:
-        """The order of aggregators is the same for all executions of a workflow: taken by different ones, a later
-        result could arrive first, and then many consumers refuse the earlier one."""
+        """Return the time at which this node may send the delivery, or infinity if it should not be sent.
+
+        All executions of a workflow share one leader rotation. With different leaders, a later result could arrive
+        first, and many consumers would then reject the earlier result.
+        """
         if one.progress.state in OVER or self.owed.consumer_of(*one.place) is None:
             return float("inf")
         if self.is_strangers(one) and self.owed.owners.reverts(one.place) >= MOST_PAID_FOR_STRANGERS:
@@ -172,20 +180,23 @@ class DeliveryWork(Work[OwedResult]):
         return self.turns.begins_at(one.progress, ExecutionId(one.workflow_id), one.arguments.phase_index)
 
     def group_of(self, one: OwedResult) -> Hashable:
-        """No workflow keeps another one's results waiting."""
+        """Group by workflow and phase, so that one workflow cannot starve another."""
         return one.place
 
     def is_strangers(self, one: OwedResult) -> bool:
-        """Is it a result of a stranger's execution?"""
+        """Return True if the result comes from an unsponsored (third-party) execution."""
         return self.owed.owners.is_strangers(one.start)
 
     def chosen(self, one: OwedResult) -> None:
-        """A consumer's results are simulated and sent one after another. None waits until the one before is mined."""
+        """Queue the delivery behind the previous one for the same consumer.
+
+        A consumer's deliveries are simulated and sent in order, without waiting for the previous one to be mined.
+        """
         self._order[one] = self._latest.get(one.place), asyncio.Event()
         self._latest[one.place] = self._order[one][1]
 
     async def do(self, one: OwedResult) -> None:
-        """Simulate and send it."""
+        """Simulate the delivery and send it if the simulation succeeds."""
         before, simulated = self._order.pop(one)
         try:
             if before is not None:
@@ -212,13 +223,16 @@ class DeliveryWork(Work[OwedResult]):
 
     async def _prepare(self, one: OwedResult) -> DeliverResult | DeliveryRefusal:
         if self.is_stream is not None and await self.is_stream(*one.place):
-            return DeliveryRefusal(Refused.DECLINED, "a stream's feed gets its values, not its result")
+            return DeliveryRefusal(
+                Refused.DECLINED,
+                "a stream phase delivers its values to a feed, so its final result is not delivered",
+            )
         return await self.deliveries.prepare(one.arguments, self.turns.me)
 
     async def deliver_with(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
-        """Call the consumer right behind a result that is being submitted, so that one block has both.
+        """Send the delivery directly after the transaction that submits its result, so that both land in one block.
 
-        If that fails, the result is delivered once the chain has it, as any other.
+        If this fails, the result is delivered in the normal way after it is mined.
         """
         await self._learn_count()
         arguments = self.owed.expected((submitted.execution_id, submitted.phase_index), submitted.result)
@@ -238,7 +252,7 @@ class DeliveryWork(Work[OwedResult]):
     def _judged(
         self, one: OwedResult, ready: DeliverResult | DeliveryRefusal
     ) -> DeliverResult | DeliveryRefusal:
-        """An older result is kept from a consumer that could not refuse it."""
+        """Reject a stale result on behalf of a consumer that cannot detect it, and warn once about that consumer."""
         if one.place not in self._unprotected:
             self._unprotected.add(one.place)
             consumer = self.owed.consumer_of(*one.place)
@@ -247,19 +261,23 @@ class DeliveryWork(Work[OwedResult]):
         latest = self.owed.later_than(one)
         if latest is None:
             return ready
-        return DeliveryRefusal(Refused.DECLINED, f"the result of a later execution is in effect: {latest}")
+        return DeliveryRefusal(
+            Refused.DECLINED, f"the consumer already has the result of a later execution: {latest}"
+        )
 
     async def _explain(self, one: OwedResult, error: RevertedError) -> None:
-        """Why was it refused after its simulation had succeeded? Most often another aggregator was faster."""
+        """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
-            raise ChainError(error.reason, "Another account's transaction is under way.") from error
+            raise ChainError(error.reason, "Another account's transaction is already pending.") from error
         found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare(one.arguments, self.turns.me)
         if not isinstance(found, DeliveryRefusal):
-            found = DeliveryRefusal(Refused.TRY_AGAIN, "it succeeds when simulated, and fails when sent")
+            found = DeliveryRefusal(
+                Refused.TRY_AGAIN, "the delivery succeeds in simulation but reverts when sent"
+            )
         self._refused(one, found, is_paid=True)
 
     def _took(self, one: OwedResult) -> None:
-        """The consumer has acted on it, whoever sent it."""
+        """Record that the consumer has processed the result, whichever node delivered it."""
         self.owed.acted(one)
         one.progress.done(self.now)
 
@@ -283,7 +301,8 @@ class DeliveryWork(Work[OwedResult]):
             if is_paid:
                 self.owed.owners.reverted(one.place)
             if progress.state is WorkState.GIVEN_UP:
-                # Anybody can cause what no consumer takes.
+                # Any third party can produce a result that no consumer accepts, so this does not count as an abandoned
+                # delivery.
                 progress.state = WorkState.DECLINED
         if (progress.state, progress.error) == before:
             return
@@ -296,13 +315,13 @@ class DeliveryWork(Work[OwedResult]):
         self.tell(one, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
 
     def named(self, one: OwedResult) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the log fields that identify the delivery."""
         return {"execution": one.arguments.execution_id.hex(), "phase": one.arguments.phase_index}
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     def status(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
-        """What is known of an execution's deliveries, as plain data."""
+        """Return the status of an execution's deliveries as JSON-serializable records."""
         return [
             {
                 "phase": one.arguments.phase_index,

@@ -1,10 +1,11 @@
-"""Which certified results are owed to consumer contracts. Pure.
+"""Tracks which certified results are pending delivery to consumer contracts. This module does no I/O.
 
-What is owed follows from events alone: a phase completed while its workflow's creator had a consumer named for it, and
-no `Delivered` has followed. So a restart, a missed event and a reorg are no special cases.
+The state is derived from events alone. A delivery is pending if the phase completed while it had a consumer and no
+`Delivered` event has followed. Restarts, missed events and reorgs therefore need no special handling.
 
-Events come from both ends: new ones, and earlier ones, the newest first. What they do not tell yet of a new result, the
-contracts' views do (`unknown_places`, `unknown_executions`).
+Events arrive from two directions: new events in chain order, and backfilled history with the latest batch first. If the
+events so far lack data about a new result, the caller reads it from the contracts (see `phases_with_unknown_consumer`
+and `unknown_executions`).
 """
 
 from collections import Counter, OrderedDict
@@ -27,49 +28,54 @@ from hourglass.workflow.history import RewindError
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 Start = tuple[WorkflowId, Address]
-"""A workflow, and who started an execution of it."""
+"""A workflow ID and the account that started an execution of that workflow."""
 Place = tuple[WorkflowId, PhaseIndex]
 
 
 @dataclass(slots=True)
 class ExecutionOwners:
-    """What is known of those who started executions."""
+    """Caches which initiators a workflow's creator sponsors, and counts reverted third-party deliveries."""
 
     _own: dict[Start, bool] = field(default_factory=dict)
     _reverted: Counter[Place] = field(default_factory=Counter)
-    """Transactions with strangers' results that failed after a simulation had succeeded, by consumer."""
+    """For each phase, the number of third-party deliveries that reverted on chain after a successful simulation."""
 
     def knows(self, start: Start) -> bool:
-        """Has `learn` been told of it?"""
+        """Return True if the initiator's sponsorship has been recorded."""
         return start in self._own
 
     def learn(self, start: Start, is_own: bool) -> None:
-        """Does the workflow's creator answer for these executions?"""
+        """Record whether the workflow's creator sponsors this initiator."""
         self._own[start] = is_own
 
     def is_strangers(self, start: Start | None) -> bool:
-        """Is it known to be a stranger's? The creator's results must stay in order, so the unknown count as theirs."""
+        """Return True if the initiator is known to be unsponsored.
+
+        Unknown initiators count as sponsored, so that the creator's own results stay in order.
+        """
         return start is not None and not self._own.get(start, True)
 
     def took(self, start: Start | None, place: Place) -> None:
-        """The consumer has acted on a result. If it is a stranger's, the creator may have come to trust them."""
+        """Handle a successful delivery. If it was a third party's, forget the cached sponsorship, which may have
+        changed.
+        """
         if start is not None and self.is_strangers(start):
             del self._own[start]
             del self._reverted[place]
 
     def reverted(self, place: Place) -> None:
-        """A stranger's result has cost gas for nothing."""
+        """Record that a third-party delivery reverted and wasted gas."""
         self._reverted[place] += 1
 
     def reverts(self, place: Place) -> int:
-        """How often that has happened, since the consumer last took one."""
+        """Return the number of reverted third-party deliveries since the consumer last accepted one."""
         return self._reverted[place]
 
 
 MAX_GIVEN_UP = 1_000
-"""Deliveries that are remembered though nobody tries them any more. `hourglass workflow deliver` sends any."""
+"""Maximum number of abandoned deliveries kept in memory. `hourglass workflow deliver` can still send any result."""
 SINCE_EVER = BlockNumber(-1)
-"""In place of the block in which a consumer was named, while no event tells it."""
+"""Placeholder block number for a consumer or execution that was read from a view rather than from an event."""
 
 Key = tuple[ExecutionId, PhaseIndex]
 Event = WorkflowEvent | ConsumerSet | Delivered
@@ -77,25 +83,25 @@ Event = WorkflowEvent | ConsumerSet | Delivered
 
 @dataclass(slots=True, eq=False)
 class OwedResult:
-    """One result that its consumer is to be called with."""
+    """A certified result that must be delivered to its phase's consumer contract."""
 
     arguments: DeliveryArguments
     workflow_id: WorkflowId
     completed: BlockNumber
     progress: Progress
     start: Start | None = None
-    """Who started the execution; None if no event tells."""
+    """The workflow and initiator of the execution, or None if no event has provided the initiator."""
     delivered: BlockNumber | None = None
-    """Where an event tells that the consumer has acted on it."""
+    """The block of the `Delivered` event, or None while the delivery is pending."""
 
     @property
     def place(self) -> Place:
-        """What consumers are named for."""
+        """The workflow ID and phase index, which together identify the consumer."""
         return self.workflow_id, self.arguments.phase_index
 
     @property
     def state(self) -> str:
-        """What people are told."""
+        """The delivery state shown in the status API and in metrics."""
         return self.progress.state.value if self.delivered is None else "delivered"
 
 
@@ -103,14 +109,15 @@ class OwedResult:
 class _Started:
     workflow_id: WorkflowId
     number: int
-    """Counted from the first block that is followed: 1 is the first execution from there on, 0 the last before it."""
+    """Execution number relative to the first followed block: 1 is the first from that block on, 0 the last before it.
+    """
     block: BlockNumber
     initiator: Address | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class _Completed:
-    """A result of which it is not known yet whether it is owed."""
+    """A completed phase's result for which it is not yet known whether a delivery is required."""
 
     block: BlockNumber
     result: bytes
@@ -119,33 +126,33 @@ class _Completed:
 
 @dataclass(slots=True)
 class OwedResults:
-    """Everything that is owed. Times are a clock's that only rises, in seconds."""
+    """The pending deliveries of one chain. Times are seconds on a monotonic clock."""
 
     first: BlockNumber = BlockNumber(0)
-    """New events begin with this block."""
+    """The first block whose events are followed live. Earlier blocks are backfilled."""
     waits: Waits = DELIVERY
     started_before: int | None = None
-    """Executions that had started before that block; None: nobody has asked the contract yet."""
+    """The number of executions started before block `first`, or None until it has been read from the contract."""
     is_whole: bool = False
-    """Are all earlier events known that matter?"""
+    """True once the backfill has provided all relevant historical events."""
     owed: OrderedDict[Key, OwedResult] = field(default_factory=OrderedDict)
-    """In the order of completion; what was delivered stays until no reorg can take it back."""
+    """Deliveries in completion order. A delivered entry is kept until a reorg can no longer undo it."""
     owners: ExecutionOwners = field(default_factory=ExecutionOwners)
     only_mined: set[Place] = field(default_factory=set)
-    """The places whose consumers get no result before the chain has it."""
+    """Phases whose results are delivered only after they are mined, because a same-block delivery reverted."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
     _latest_number: int = 0
     _earliest_number: int = 1
     _started: dict[ExecutionId, _Started] = field(default_factory=dict)
-    """Executions that run, or have ended lately."""
+    """Executions that are running or have ended recently."""
     _ended: dict[ExecutionId, BlockNumber] = field(default_factory=dict)
-    """The latest, and all whose start is not known yet."""
+    """End blocks of recently ended executions, and of all executions whose start event has not been seen yet."""
     _consumers: dict[Place, list[tuple[BlockNumber, Consumer | None]]] = field(default_factory=dict)
-    """Everyone who was named, as far as it is known, the latest last."""
+    """The known history of each phase's consumers, oldest first."""
     _undecided: dict[Key, _Completed] = field(default_factory=dict)
     _delivered: dict[Key, BlockNumber] = field(default_factory=dict)
-    """Deliveries of results whose completion is not known yet, or of which it is not known whether they were owed."""
+    """`Delivered` events whose result has not been seen yet or has not been classified yet."""
     _acted_on: dict[tuple[Address, WorkflowId], int] = field(default_factory=dict)
     """The number of the latest execution whose result each consumer acted on."""
     _forgotten_through: BlockNumber = BlockNumber(-1)
@@ -154,7 +161,7 @@ class OwedResults:
     # ── Events ────────────────────────────────────────────────────────────────────────────────────────
 
     def add(self, block: BlockNumber, event: Event, now: float) -> None:
-        """One more event of the chain, in its order."""
+        """Apply a new event. Events must be added in chain order."""
         match event:
             case WorkflowExecutionStarted(execution_id, workflow_id, initiator):
                 self._latest_number += 1
@@ -173,7 +180,10 @@ class OwedResults:
     def add_earlier(
         self, events: Sequence[tuple[BlockNumber, Event]], now: float, is_last: bool = False
     ) -> None:
-        """What happened right before all that is known, in order. `is_last`: nothing before it matters."""
+        """Apply a backfilled batch of events, in chain order, that directly precedes all known events.
+
+        `is_last` is True if no earlier event is relevant.
+        """
         started = [(block, one) for block, one in events if isinstance(one, WorkflowExecutionStarted)]
         self._earliest_number -= len(started)
         for number, (block, begun) in enumerate(started, self._earliest_number):
@@ -189,8 +199,8 @@ class OwedResults:
             self._add_either(block, event, now)
         self.is_whole = self.is_whole or is_last
         self._decide()
-        # An ended execution is still needed while the consumer of one of its results may have been named earlier, and
-        # while a reorg may take its end back.
+        # Keep an ended execution while an earlier batch may still reveal the consumer of one of its results, and while
+        # a reorg may undo its end.
         waiting = {execution_id for execution_id, _ in self._undecided}
         for _, begun in started:
             if self._is_past(self._ended.get(begun.execution_id)) and begun.execution_id not in waiting:
@@ -198,11 +208,11 @@ class OwedResults:
         self.owed = OrderedDict(sorted(self.owed.items(), key=lambda one: one[1].completed))
 
     def _is_past(self, block: BlockNumber | None) -> bool:
-        """Is it before the first block that is followed? After a reorg of such a one, all is read again."""
+        """Return True if `block` precedes the first followed block. A reorg that deep triggers a full rescan."""
         return block is not None and block < self.first
 
     def _add_either(self, block: BlockNumber, event: Event, now: float) -> None:
-        """What means the same whether it is new or was read late."""
+        """Apply an event that is handled the same way whether it is new or backfilled."""
         match event:
             case PhaseCompleted():
                 key = event.execution_id, event.phase_index
@@ -234,7 +244,11 @@ class OwedResults:
             self._undecided = dict(latest)
 
     def _decide_one(self, key: Key) -> None:
-        """A consumer gets the results from its naming on: one that is named late would be flooded with old ones."""
+        """Decide whether a completed result needs a delivery.
+
+        A consumer receives only results that completed after it was set, so a new consumer is not flooded with old
+        results.
+        """
         one, started, before = self._undecided[key], self._started.get(key[0]), []
         if started is not None:
             named = self._consumers.get((started.workflow_id, key[1]), [])
@@ -253,37 +267,37 @@ class OwedResults:
 
     @property
     def is_idle(self) -> bool:
-        """Is there nothing to deliver or to find out until the next event?"""
+        """True if there is nothing to deliver or look up until the next event."""
         return not self.owed and not self._undecided
 
-    # ── What no event has told yet ────────────────────────────────────────────────────────────────────
+    # ── Data that must be read from the contracts ─────────────────────────────────────────────────────
 
     @property
     def unknown_executions(self) -> tuple[ExecutionId, ...]:
-        """Those with a new result, that started before all that is known."""
+        """Executions that have a new result but whose start event has not been seen."""
         new = (key[0] for key, one in self._undecided.items() if one.block >= self.first)
         return tuple(dict.fromkeys(one for one in new if one not in self._started))
 
     @property
     def unknown_places(self) -> tuple[Place, ...]:
-        """Those with a result, for which no event names a consumer."""
+        """Phases that have a result but for which no `ConsumerSet` event has been seen."""
         started = ((self._started.get(execution), phase) for execution, phase in self._undecided)
         places = dict.fromkeys((one.workflow_id, phase) for one, phase in started if one is not None)
         return tuple(one for one in places if one not in self._consumers)
 
     @property
     def unknown_starts(self) -> tuple[Start, ...]:
-        """Those with a result that is owed, of whom it is not known whether the workflow's creator trusts them."""
+        """Initiators of pending deliveries whose sponsorship is not known yet."""
         starts = dict.fromkeys(one.start for one in self.open() if one.start is not None)
         return tuple(one for one in starts if not self.owners.knows(one))
 
     def know_count(self, started_before: int) -> None:
-        """How many executions had started before the first block that is followed."""
+        """Record the number of executions that started before the first followed block."""
         self.started_before = started_before
         self._decide()
 
     def know_execution(self, execution_id: ExecutionId, workflow_id: WorkflowId, number: int) -> None:
-        """Take what the state machine's views tell, once the count is known."""
+        """Record an execution's workflow and number, as read from the state machine. The count must already be set."""
         assert self.started_before is not None
         self._started.setdefault(
             execution_id, _Started(workflow_id, number - self.started_before, SINCE_EVER)
@@ -291,12 +305,12 @@ class OwedResults:
         self._decide()
 
     def know_consumer(self, place: Place, consumer: Consumer | None) -> None:
-        """Who is named now, for a place of which no event tells."""
+        """Record a phase's current consumer, as read from the contract, unless an event has already provided one."""
         self._consumers.setdefault(place, [(SINCE_EVER, consumer)])
         self._decide()
 
     def rewind(self, first_removed: BlockNumber, now: float) -> None:
-        """Everything from this block on never happened. Raises RewindError if that is further back than is kept."""
+        """Undo all events from block `first_removed` on. Raises `RewindError` if that block has been pruned."""
         if first_removed <= self._forgotten_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         kept = {which: one for which, one in self._started.items() if one.block < first_removed}
@@ -317,7 +331,7 @@ class OwedResults:
                 one.progress.begin_again(now)
 
     def _prune(self, block: BlockNumber) -> None:
-        """Forget what no reorg takes back, and the oldest of what was given up."""
+        """Drop entries that a reorg can no longer affect, and the oldest abandoned deliveries."""
         self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)
         for which in [which for which, ended in self._ended.items() if ended < settled]:
             if self._started.pop(which, None) is not None or self.is_whole:
@@ -335,13 +349,13 @@ class OwedResults:
             del self.owed[key]
         self._forgotten_through = BlockNumber(settled - 1)
 
-    # ── What to do ────────────────────────────────────────────────────────────────────────────────────
+    # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
     def expected(self, which: Key, result: bytes) -> DeliveryArguments | None:
-        """What a consumer is to be called with once the chain has this result.
+        """Return the arguments for delivering a result in the same block that submits it.
 
-        None if it is owed to nobody, comes from a stranger's execution, an earlier result is still owed, or such a
-        delivery has cost gas for nothing before.
+        Returns None if the phase has no consumer, the execution is unsponsored, an earlier result is still pending, or
+        a same-block delivery for this phase has reverted before.
         """
         started = self._started.get(which[0])
         if started is None or started.initiator is None or self.started_before is None:
@@ -355,16 +369,16 @@ class OwedResults:
         return DeliveryArguments(*which, self.started_before + started.number, result, started.workflow_id)
 
     def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
-        """Who is named now."""
+        """Return the phase's current consumer, or None."""
         named = self._consumers.get((workflow_id, phase_index))
         return named[-1][1] if named else None
 
     def open(self) -> Iterator[OwedResult]:
-        """Those that no event has told to be delivered."""
+        """Iterate over the deliveries that have no `Delivered` event yet."""
         return (one for one in self.owed.values() if one.delivered is None)
 
     def acted(self, one: OwedResult) -> None:
-        """The consumer has acted on it, by our transaction or another one."""
+        """Record that the consumer has processed the result, whichever node delivered it."""
         self.owners.took(one.start, one.place)
         if (consumer := self.consumer_of(*one.place)) is not None and self.started_before is not None:
             self._acted(consumer.account, one.workflow_id, one.arguments.number - self.started_before)
@@ -374,7 +388,9 @@ class OwedResults:
         self._acted_on[which] = max(number, self._acted_on.get(which, number))
 
     def later_than(self, one: OwedResult) -> int | None:
-        """The latest execution of the workflow whose result the consumer acted on, if it is later than this one."""
+        """Return the number of the latest execution that the consumer has processed, if it is later than this
+        delivery's.
+        """
         consumer = self.consumer_of(*one.place)
         latest = None if consumer is None else self._acted_on.get((consumer.account, one.workflow_id))
         if latest is None or self.started_before is None:
@@ -383,5 +399,5 @@ class OwedResults:
         return number if number > one.arguments.number else None
 
     def of_execution(self, execution_id: ExecutionId) -> Iterator[OwedResult]:
-        """Those of one execution."""
+        """Iterate over the tracked deliveries of one execution."""
         return (one for one in self.owed.values() if one.arguments.execution_id == execution_id)

@@ -1,10 +1,10 @@
-"""Has operators sign reports to other chains, and makes a certificate of what they sign.
+"""Collects operators' signatures of cross-chain reports and aggregates them into certificates.
 
-    ask ─▶ Attestation… ─▶ stake suffices ─▶ one check ─▶ certificate
-     ▲                                           └─▶ bad signers: dropped, named
-     └── again, while it does not suffice
+The aggregator publishes a request, and repeats it with backoff until the signers' stake reaches the threshold. It then
+verifies the aggregate signature once. If that check fails, it logs and drops the invalid signatures and continues.
 
-Nothing is stored but the latest certificates: made anew from the operators' journals, they are the same.
+Only recent certificates are cached, in memory. Operators resend their journaled signatures, so a certificate can be
+rebuilt at any time.
 """
 
 import asyncio
@@ -31,20 +31,20 @@ from messages.types import Attestation, Observation, Refusal, ReportRequest
 from messages.wire import encode
 
 PATIENCE_S = 60.0
-"""For one report: whoever waits for it tries again later."""
+"""Timeout for certifying one report. The caller retries later."""
 LATE_S = 0.5
-"""For the last signatures once stake suffices: each operator that is missing costs gas to prove."""
+"""Grace period for late signatures after quorum is reached. Each non-signer adds gas to on-chain verification."""
 RAREST = 8
-"""The longest pause between asking again, in first pauses."""
+"""Maximum interval between repeated requests, as a multiple of the initial interval."""
 MAX_KEPT = 256
-"""Certificates that are remembered, for a consumer that refuses, or a chain that is down."""
+"""Number of certificates cached for retries, for example when a consumer reverts or a chain is down."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class CertifiedReport:
-    """What a quorum has signed."""
+    """A cross-chain report and the certificate of the quorum that signed it."""
 
     report: bytes
     certificate: AnyCertificate
@@ -52,7 +52,7 @@ class CertifiedReport:
 
 @dataclass(slots=True)
 class _Asked:
-    """One report that operators are asked for."""
+    """The state of signature collection for one report."""
 
     request: ReportRequest
     table: AnyTable
@@ -60,16 +60,16 @@ class _Asked:
     said: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
     refusals: dict[Address, Reason] = field(default_factory=dict)
     spoilers: set[Address] = field(default_factory=set)
-    """Operators whose signatures have turned out invalid before."""
+    """Operators that have already sent an invalid signature for this report."""
     news: asyncio.Event = field(default_factory=asyncio.Event)
     over: asyncio.Event = field(default_factory=asyncio.Event)
 
     def missing(self) -> tuple[Address, ...]:
-        """The operators that have signed nothing."""
+        """Return the operators that have not sent a signature."""
         return tuple(one.address for one in self.table.operators if one.address not in self.tally.answered)
 
     def attested(self, message: Attestation) -> Reason | None:
-        """Count a signature; why not, if so."""
+        """Add the signature to the tally. Return the rejection reason, or None."""
         slot = message.slot
         if slot.round or message.operator_set != self.request.operator_set:
             return Reason.WRONG_OPERATOR_SET if not slot.round else Reason.WRONG_ROUND
@@ -93,12 +93,12 @@ class _Asked:
         return None
 
     def refused(self, message: Refusal) -> None:
-        """An operator says why it does not sign."""
+        """Record the reason code of an operator's refusal to sign."""
         if self.table.index_of(message.operator) is not None:
             self.refusals[message.operator] = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
 
     def standing(self) -> str:
-        """How far it has come, for people."""
+        """Describe the share of stake that has signed, and the refusals, for use in an error message."""
         total = self.table.total_weights[0]
         signed = max((self.tally.stake_of(one)[0] for one in self.said), default=0)
         why = Counter(reason.code for reason in self.refusals.values())
@@ -111,7 +111,7 @@ class _Asked:
 
 @dataclass(slots=True)
 class ReportSignatures:
-    """One aggregator's. Owned by the event loop."""
+    """Collects and caches report certificates for one aggregator. Must only be used from the event loop."""
 
     bus: Bus
     backend: Backend
@@ -125,7 +125,7 @@ class ReportSignatures:
     async def certified(
         self, request: ReportRequest, table: AnyTable, threshold: BasisPoints
     ) -> CertifiedReport:
-        """What a quorum signs when asked so. Raises ChainError(QUORUM_NOT_REACHED) if it does not in time."""
+        """Request signatures and return the certified report. Raises `ChainError(QUORUM_NOT_REACHED)` on timeout."""
         slot = request.slot
         while slot in self._asked:
             await self._asked[slot].over.wait()
@@ -144,7 +144,7 @@ class ReportSignatures:
         return made
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
-        """Give an answer to whoever waits for it; why nobody does, if so."""
+        """Route an agent's response to the matching collection. Return the rejection reason, or None if accepted."""
         if isinstance(message, Observation):
             return Reason.UNKNOWN_MESSAGE
         slot = message.slot if isinstance(message, Refusal) else message.slot.observation_slot
@@ -157,7 +157,7 @@ class ReportSignatures:
         return asked.attested(message)
 
     async def _collect(self, asked: _Asked) -> CertifiedReport:
-        """Ask until stake suffices."""
+        """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
         clock, pauses, ask_at = asyncio.get_running_loop().time, 1, 0.0
         while True:
             if clock() >= ask_at:
@@ -177,7 +177,7 @@ class ReportSignatures:
             log.info("operators were not asked for a report", reason=error.reason.code, detail=error.detail)
 
     async def _certify(self, asked: _Asked) -> CertifiedReport | None:
-        """One check if all is well. Bad signers are dropped, and named."""
+        """Aggregate and verify the signatures. If some are invalid, log and drop them and return None."""
         until = asyncio.get_running_loop().time() + LATE_S
         while (
             set(asked.missing()) - asked.spoilers
@@ -199,13 +199,13 @@ class ReportSignatures:
             asked.refusals[who] = Reason.INVALID_SIGNATURE
             log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(who), reason="invalid_signature")
         if not made.operators:
-            # Keys that cancel out: only another signer can change that.
+            # The signers' public keys sum to zero. Only an additional signer can change that, so wait for one.
             await _until(asked.news, self.pace().solicit_s)
         return None
 
 
 async def _until(news: asyncio.Event, longest_s: float) -> None:
-    """Until something was heard, but no longer than that."""
+    """Wait until the event is set or the timeout expires, then clear the event."""
     try:
         async with asyncio.timeout(max(0.0, longest_s)):
             await news.wait()

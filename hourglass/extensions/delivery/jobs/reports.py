@@ -1,11 +1,10 @@
-"""Results for consumer contracts on another chain: one kind of work for each such chain.
+"""The aggregator job that delivers results to consumer contracts on a destination chain. Each chain has its own job.
 
-What is owed there follows from this chain's events, as for deliveries at home, and is done in the same turns. To do it
-takes a report first: operators sign what the contract `Reports` says here, and `RemoteDeliveries` takes it there.
+Pending deliveries are derived from source-chain events and follow the same leader rotation as source-chain deliveries.
+For each result that the destination chain does not have yet, operators sign the report that the `Reports` contract
+returns. The job then simulates and sends `RemoteDeliveries.deliver` on the destination chain.
 
-    PhaseCompleted ─▶ owed ─▶ not delivered there? ─▶ report, signed ─▶ simulated there ─▶ sent there
-
-Nothing at home waits for any of it: each chain has its own endpoint, account and budget, and only its own results wait.
+Each destination chain has its own RPC endpoint, account and budget, so an outage delays only that chain's deliveries.
 """
 
 import asyncio
@@ -48,12 +47,12 @@ WAITING = (WorkState.DUE, WorkState.FAILING)
 FINALITY_POLL_S = 12.0
 """One Ethereum slot. Finality advances once per epoch of 32 slots."""
 SETTLED_LOOKS = 2
-"""What is still delivered when it is looked at again stays so: no reorg of that chain has taken it back."""
+"""Number of checks after which a delivery that is still on the destination chain is treated as safe from reorgs."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReportedDeliveries:
-    """A `Deliveries` for one other chain. What it knows of executions is what the one at home knows."""
+    """Implements `Deliveries` for one destination chain. Execution data comes from the source chain's contract."""
 
     chain: Chain
     home: Deliveries
@@ -63,47 +62,47 @@ class ReportedDeliveries:
 
     @property
     def address(self) -> Address:
-        """The contract's own address, on the other chain."""
+        """The address of the `RemoteDeliveries` contract on the destination chain."""
         return self.remote.address
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
-        """None: `Reports` tells who is named, and the contract itself what is delivered."""
+        """Return no events. Consumers come from `Reports` events, and delivery status from destination-chain views."""
         return ()
 
     async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
-        """None, for the same reason."""
+        """Return no events, because the destination chain's events are not followed."""
         return ()
 
     async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
-        """The consumer there that is called with the phase's results now."""
+        """Return the destination-chain consumer that currently receives the phase's results, or None."""
         return await self.reports.consumer_of(workflow_id, phase_index, self.remote.chain_id)
 
     async def executions_before(self, block: BlockNumber) -> int:
-        """How many executions had started before this block."""
+        """Return the number of executions that started before `block`."""
         return await self.home.executions_before(block)
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
-        """The workflow of the execution."""
+        """Return the execution's workflow ID, or None if the execution is unknown."""
         return await self.home.workflow_of(execution_id)
 
     async def number_of(self, execution_id: ExecutionId) -> int:
-        """The execution's number, counted from 1."""
+        """Return the execution's 1-based number."""
         return await self.home.number_of(execution_id)
 
     async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Does the workflow's creator answer for executions that this account starts?"""
+        """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         return await self.home.is_own_start(workflow_id, initiator)
 
     async def prepare(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
-        """Have operators sign the report, and simulate its delivery, by what is mined. Raises ChainError."""
+        """Collect signatures for the report and simulate its delivery on the latest block. Raises `ChainError`."""
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
         workflow = arguments.workflow_id or await self.home.workflow_of(execution_id)
         if workflow is None:
-            return DeliveryRefusal(Refused.TRY_AGAIN, "the endpoint does not know the execution yet")
+            return DeliveryRefusal(Refused.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
         if await is_settled(self.reports, self.remote, workflow, phase_index, arguments.number):
-            return DeliveryRefusal(Refused.DELIVERED, "it has acted on the result")
+            return DeliveryRefusal(Refused.DELIVERED, "the consumer has already processed the result")
         try:
             signed = await self.certified(arguments, sender)
         except ChainError as error:
@@ -114,12 +113,17 @@ class ReportedDeliveries:
         return await self.remote.prepare(execution_id, signed.report, certificate, sender)
 
     async def certified(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
-        """Have operators sign what that chain is to be told, by its newest stake table. Raises ChainError."""
+        """Collect a quorum's signatures of the report, using the destination chain's latest operator table.
+
+        Raises `ChainError`.
+        """
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
         terms = await self.remote.terms()
         if (terms.home_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
             where = f"{terms.reports} of chain {terms.home_chain}"
-            detail = f"{self.remote.address} on chain {self.remote.chain_id} takes the word of {where}."
+            detail = (
+                f"{self.remote.address} on chain {self.remote.chain_id} accepts reports only from {where}."
+            )
             raise ChainError(Reason.CONTRACT_MISSING, detail)
         timestamp = await self.remote.newest_table()
         try:
@@ -127,19 +131,19 @@ class ReportedDeliveries:
         except ChainError as error:
             if error.reason is Reason.TABLE_UNAVAILABLE:
                 here, there = self.chain.chain_id, self.remote.chain_id
-                lacks = f"Chain {here} lacks the stake table by which chain {there} judges."
+                lacks = f"Chain {here} does not have the operator table that chain {there} verifies against."
                 error.detail = f"{lacks} {error.detail}"
             raise
         try:
             told = await self.reports.report_of(self.remote.chain_id, arguments)
         except RevertedError as error:
-            # No consumer is at fault, so nothing is given up.
+            # The consumer is not at fault, so the delivery must not be abandoned.
             raise ChainError(Reason.RESULT_NOT_FINAL, error.detail) from error
         which = report_id(terms.operator_set, told)
         if terms.limits is not None:
             expires_at = next_expiry(told, (await self.chain.head()).timestamp)
             if expires_at is None:
-                detail = f"Its phase started {MAX_RESULT_AGE_S // 86_400} days ago or earlier."
+                detail = f"The report's phase started at least {MAX_RESULT_AGE_S // 86_400} days ago."
                 raise ChainError(Reason.REPORT_EXPIRED, detail)
             which = expiring_report_id(which, expires_at)
         request = ReportRequest(
@@ -158,19 +162,19 @@ class ReportedDeliveries:
 
 @dataclass(eq=False, kw_only=True)
 class ReportWork(DeliveryWork):
-    """All that is owed to consumers on one other chain."""
+    """Delivers pending results to the consumers on one destination chain."""
 
     chain_id: ChainId
     deliveries: ReportedDeliveries
     _newest: BlockNumber = BlockNumber(0)
-    """The newest block of the state machine's chain."""
+    """The head block of the source chain."""
     _finalized: BlockNumber = BlockNumber(-1)
-    """Its latest finalized block, as last read."""
+    """The source chain's finalized block, as of the last poll."""
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a result waits for `_finalized` to advance."""
 
     def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Also follow the finalized block."""
+        """Return the base job's background tasks, plus a task that polls the finalized block."""
         return *super().reads(), self._follow_finality()
 
     async def _follow_finality(self) -> None:
@@ -183,17 +187,17 @@ class ReportWork(DeliveryWork):
             await asyncio.sleep(FINALITY_POLL_S)
 
     def add(self, logged: Any) -> None:
-        """An event. Consumers at home are none of its business."""
+        """Apply a new event, ignoring events about consumers on other chains."""
         if (told := self._told(logged)) is not None:
             super().add(told)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """What happened before. No event here tells which results took effect there, but that chain does when asked."""
+        """Apply backfilled events. They do not show past cross-chain deliveries, which are checked before sending."""
         told = tuple(one for one in map(self._told, earlier.events) if one is not None)
         super().add_earlier(replace(earlier, events=told))
 
     def _told(self, logged: Any) -> LoggedEvent | LoggedDeliveryEvent | None:
-        """The event as one about this chain's consumers; None if it is not."""
+        """Convert a source-chain event for use by this job, or return None if it is irrelevant to this destination."""
         match logged:
             case LoggedEvent():
                 return logged
@@ -204,19 +208,21 @@ class ReportWork(DeliveryWork):
                 return None
 
     def _took(self, one: OwedResult) -> None:
-        """The consumer has acted on it. No event tells this node, so it looks again before it forgets the result."""
+        """Record a delivery. Destination-chain events are not followed, so recheck the delivery before treating it as
+        final.
+        """
         super()._took(one)
         self.delivered(one.arguments.execution_id)
         if one.progress.looks >= SETTLED_LOOKS:
             one.delivered = one.completed
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Results may have become final."""
+        """Record the new head block, which may give results enough confirmations."""
         self._newest = head.block.number
         super().on_block(head)
 
     def ready_at(self, one: OwedResult) -> float:
-        """Turns begin once the result is as final as the workflow's creator wants it."""
+        """Start the leader rotation only after the result has the confirmations that the workflow's creator requires."""
         consumer = self.owed.consumer_of(*one.place)
         wanted = 0 if consumer is None else consumer.confirmations or 0
         final = self._finalized if wanted == UNTIL_FINALIZED else self._newest - wanted
@@ -228,11 +234,11 @@ class ReportWork(DeliveryWork):
         return super().ready_at(one)
 
     def named(self, one: OwedResult) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the log fields that identify the delivery, including the destination chain."""
         return {**super().named(one), "chain": self.chain_id}
 
     @property
     def longest_wait_s(self) -> float:
-        """Seconds for which the oldest result waits; 0 if none does."""
+        """The number of seconds that the oldest pending delivery has waited, or 0 if none is pending."""
         since = (one.progress.since for one in self.owed.open() if one.progress.state in WAITING)
         return max(0.0, self.now - min(since, default=self.now))

@@ -1,9 +1,10 @@
-"""Streams' values for the feeds that their `deliver_to` names: one kind of work for each chain.
+"""The aggregator job that pushes stream values to the feeds in a phase's `deliver_to`. Each chain has its own job.
 
-    a value ─▶ has it moved, or is the feed's old? ─▶ in this node's turn: read the feed again ─▶ `StreamFeed.update`
+An update is due when the value has deviated enough or the feed's value is too old. The current leader then reads the
+feed again and calls `StreamFeed.update`.
 
-Nobody pays the gas back, and one start of a stream may cause an update in every block for days. So a node updates only
-the feeds of creators whom its settings name.
+Feed updates are not reimbursed, and a single stream can cause an update in every block for days. A node therefore
+updates feeds only for the workflow creators in its `feeds_of` allowlist.
 """
 
 from collections import Counter
@@ -30,9 +31,9 @@ from hourglass.workflow.feed_updates import Answer, answer_in
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 
 READ_EVERY_S = 60.0
-"""A feed is read again after this time: others may have brought values, or a reorg taken one back."""
+"""Interval at which a feed is read again, because another account or a reorg may have changed its value."""
 FRESH_S = 60.0
-"""A value is brought within this time after it was certified, or not at all: feeds refuse old ones."""
+"""Maximum time between certifying a value and sending it. Older values are skipped, because feeds reject them."""
 STATES = ("up to date", "due", "failing", "declined")
 
 log = structlog.get_logger(__name__)
@@ -40,23 +41,23 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True, eq=False)
 class TrackedFeed:
-    """One stream, and its feed on this chain. Times are loop time."""
+    """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
 
     key: StreamKey
     value: Streamed
-    """The latest."""
+    """The stream's latest certified value."""
     certified_at: float
     progress: Progress
     is_due: bool = False
-    """It stays so until the feed has been read: a price that wavers must not keep the next aggregator from its turn."""
+    """Stays True until the feed is read, so that a fluctuating price cannot keep postponing failover."""
     named: Consumer | None = None
     known: Answer | None = None
-    """The feed's own price; None unless it is this stream's feed."""
+    """The value last read from the feed, or None if this node does not update the feed for this stream."""
     read_at: float = float("-inf")
 
     @property
     def needs_value(self) -> bool:
-        """Is the latest value worth its gas, by what is known of the feed?"""
+        """True if the feed's update rule calls for the latest value, given the feed's last known value."""
         rule, known = self.value.rule, self.known
         return (
             rule is not None and known is not None and rule.is_due(answer_in(self.value.proof.signed), known)
@@ -64,7 +65,7 @@ class TrackedFeed:
 
     @property
     def state(self) -> str:
-        """One of `STATES`."""
+        """The feed's state for status reports and metrics: one of `STATES`."""
         if self.progress.state is WorkState.DECLINED:
             return "declined"
         if self.progress.error:
@@ -74,25 +75,25 @@ class TrackedFeed:
 
 @dataclass(eq=False, kw_only=True)
 class StreamFeedWork(Work[TrackedFeed]):
-    """All feeds on one chain. Owned by the event loop."""
+    """Updates all stream feeds on one chain. Must only be used from the event loop."""
 
     at_once = 32
 
     chain: Chain
     consumer_of: Callable[[WorkflowId, PhaseIndex], Awaitable[Consumer | None]]
-    """The contract that is named for a phase on this chain."""
+    """Returns the consumer contract of a phase on this chain."""
     sender: Address
     send: SendCall
     creators: frozenset[Address]
-    """The accounts for whose feeds this node pays."""
+    """The allowlist of workflow creators whose feed updates this node pays for."""
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
 
     def certified(self, key: StreamKey, value: Streamed) -> None:
-        """A stream has a new value."""
+        """Record a stream's new certified value, and wake the job if an update may be due."""
         if value.rule is None:
             return
         now = self.now
-        # The longest without a value comes first.
+        # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
         one = self.feeds[key] = self.feeds.pop(key, TrackedFeed(key, value, now, Progress(now, FEED)))
         one.value, one.certified_at = value, now
         if not one.is_due and (one.needs_value or now >= one.read_at + READ_EVERY_S):
@@ -101,7 +102,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             self.news.set()
 
     def add(self, logged: Any) -> None:
-        """Another feed may have been named."""
+        """On a `ConsumerSet` event, mark the phase's feeds to be read again, because the feed contract may have
+        changed.
+        """
         if isinstance(logged, LoggedDeliveryEvent | LoggedNaming) and isinstance(logged.event, ConsumerSet):
             for key, one in self.feeds.items():
                 if key[:2] == (logged.event.workflow_id, logged.event.phase_index):
@@ -109,10 +112,10 @@ class StreamFeedWork(Work[TrackedFeed]):
                     one.progress.begin_again(self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Only values make an update due."""
+        """Ignore new blocks. Only a new stream value can make an update due."""
 
     def due(self) -> Iterable[TrackedFeed]:
-        """The feeds that may need their stream's latest value."""
+        """Return the feeds that may need their stream's latest value."""
         fresh = self.now - FRESH_S
         return (
             one
@@ -121,14 +124,14 @@ class StreamFeedWork(Work[TrackedFeed]):
         )
 
     def ready_at(self, one: TrackedFeed) -> float:
-        """In the workflow's order of aggregators, as for its other deliveries."""
+        """Return the time at which this node may update the feed, following the workflow's leader rotation."""
         return self.turns.begins_at(one.progress, ExecutionId(one.key[0]), one.key[1])
 
     async def do(self, one: TrackedFeed) -> None:
-        """Read the feed, and bring it the latest value if it still needs one."""
+        """Read the feed, and send the latest value if the feed still needs an update."""
         before = one.known
         declined = await self._read(one)
-        # If another aggregator has updated it meanwhile, that one is at work, and has the first turn again.
+        # If the feed has changed, another aggregator is active. Leave the update to it unless this node is the leader.
         is_ours = one.known == before or not self.turns.before(ExecutionId(one.key[0]), one.key[1])
         if one.named is not None and one.needs_value and is_ours and not self.stopping.is_set():
             await self._update(one, one.named)
@@ -140,7 +143,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             one.progress.end(WorkState.DECLINED, declined)
 
     async def _read(self, one: TrackedFeed) -> str:
-        """Learn how the feed stands. Returns why it gets no values from here; empty if it does, or there is none."""
+        """Refresh the feed's on-chain state. Return the reason why this node will not update the feed, or an empty
+        string.
+        """
         workflow_id, phase_index, payload_hash = one.key
         one.named, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
         if one.named is not None and one.value.creator not in self.creators:
@@ -150,7 +155,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             if found.payload_hash == payload_hash:
                 known = found.latest
             else:
-                declined = "It takes the values of executions with another payload."
+                declined = "The feed accepts only values from executions with a different payload."
         one.known, one.read_at = known, self.now
         return declined
 
@@ -158,7 +163,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         proof, certificate_gas = one.value.proof, one.value.certificate_gas
         call = updating(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)
-        # The feed verifies the certificate itself, but its creator cannot know how many operators will be absent.
+        # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
+        # non-signers.
         if gas > feed.gas_limit + certificate_gas:
             detail = (
                 f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "
@@ -170,7 +176,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         log.info("updated a feed", gas_used=receipt.gas_used, **self.named(one))
 
     def named(self, one: TrackedFeed) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the log fields that identify the feed."""
         feed = None if one.named is None else str(one.named.account)
         return {
             "execution": one.value.execution_id.hex(),
@@ -182,7 +188,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     def status(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
-        """The feeds of the streams whose latest value is this execution's, as plain data."""
+        """Return JSON-serializable status records of the feeds whose latest value came from this execution."""
         return [
             {
                 "phase": one.key[1],
@@ -196,7 +202,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         ]
 
     def states(self) -> Counter[str]:
-        """How many feeds of running streams are in each state."""
+        """Count the feeds of running streams by state."""
         running = (
             one
             for one in self.feeds.values()
