@@ -65,19 +65,23 @@ VALUES = _section(
 
 def schema() -> str:
     """Return the contents of `deploy/helm/hourglass/values.schema.json`."""
-    named, shared = models_json_schema([(model, "validation") for model in PROGRAMS.values()])
+    model_schemas, shared = models_json_schema([(model, "validation") for model in PROGRAMS.values()])
     definitions = shared["$defs"]
     for model in PROGRAMS.values():
         required = definitions[model.__name__]["required"]
-        definitions[model.__name__]["required"] = [one for one in required if one not in ADDED_BY_THE_CHART]
-    whole = {
+        definitions[model.__name__]["required"] = [
+            setting for setting in required if setting not in ADDED_BY_THE_CHART
+        ]
+    values_schema = {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Values of the Hourglass chart",
         **VALUES,
-        "allOf": [_settings_of(program, named[model, "validation"]) for program, model in PROGRAMS.items()],
+        "allOf": [
+            _settings_of(program, model_schemas[model, "validation"]) for program, model in PROGRAMS.items()
+        ],
         "$defs": definitions,
     }
-    return json.dumps(whole, indent=2, ensure_ascii=False) + "\n"
+    return json.dumps(values_schema, indent=2, ensure_ascii=False) + "\n"
 
 
 def _settings_of(program: str, settings: dict[str, Any]) -> dict[str, Any]:

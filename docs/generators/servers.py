@@ -43,7 +43,7 @@ def _page(kind: str, name: str) -> str:
 
 @cache
 def _written() -> dict[str, str]:
-    alone = Topology((Server(("nats.example.org",), monitor_port=MONITOR_PORT),))
+    single_server = Topology((Server(("nats.example.org",), monitor_port=MONITOR_PORT),))
     cluster = Topology(
         tuple(
             Server((f"nats-{number}.example.org",), name=f"nats-{number}", monitor_port=MONITOR_PORT)
@@ -58,17 +58,17 @@ def _written() -> dict[str, str]:
         servers_in=THERE,
     )
     return (
-        _files("server", alone, "")
+        _files("server", single_server, "")
         | _files("cluster", cluster, "servers/nats-1")
         | _files("leaf", cluster, "servers/site")
     )
 
 
-def _files(kind: str, place: Topology, server: str) -> dict[str, str]:
+def _files(kind: str, topology: Topology, server: str) -> dict[str, str]:
     with TemporaryDirectory() as name:
         folder = Path(name).resolve()
         (folder / NODES).write_text(yaml.safe_dump(KEYS), "utf-8")
-        write_bus(folder, _members(), place, datetime.now(UTC))
+        write_bus(folder, _members(), topology, datetime.now(UTC))
         return {
             f"{kind}/{file}": (folder / server / file).read_text("utf-8").replace(str(folder), str(THERE))
             for file in FILES
@@ -76,6 +76,8 @@ def _files(kind: str, place: Topology, server: str) -> dict[str, str]:
 
 
 def _members() -> tuple[BusMember, ...]:
-    plans: dict[str, Access] = {agent_consumer(one): agent_access(one, SETS) for one in (ALICE, BOB)}
+    plans: dict[str, Access] = {
+        agent_consumer(operator): agent_access(operator, SETS) for operator in (ALICE, BOB)
+    }
     plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, SETS)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

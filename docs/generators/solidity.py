@@ -47,7 +47,7 @@ class CustomError:
     @property
     def signature(self) -> str:
         """The canonical signature, which is hashed to compute the selector."""
-        return f"{self.name}({','.join(one.abi_type for one in self.parameters)})"
+        return f"{self.name}({','.join(parameter.abi_type for parameter in self.parameters)})"
 
     @property
     def selector(self) -> str:
@@ -57,7 +57,9 @@ class CustomError:
     @property
     def declaration(self) -> str:
         """The error's name with its parameter types and names, as declared in the source."""
-        return f"{self.name}({', '.join(f'{one.type} {one.name}' for one in self.parameters)})"
+        return (
+            f"{self.name}({', '.join(f'{parameter.type} {parameter.name}' for parameter in self.parameters)})"
+        )
 
 
 @dataclass(slots=True)
@@ -90,7 +92,7 @@ def errors_in(path: Path) -> tuple[CustomError, ...]:
     return tuple(_errors(path.read_text("utf-8"), str(path)))
 
 
-def _errors(source: str, where: str) -> Iterator[CustomError]:
+def _errors(source: str, location: str) -> Iterator[CustomError]:
     reader = _Reader()
     for number, raw in enumerate(source.splitlines(), 1):
         line = raw.strip()
@@ -103,11 +105,11 @@ def _errors(source: str, where: str) -> Iterator[CustomError]:
             matched = ERROR.fullmatch(line)
             if matched is None:
                 raise SyntaxError(
-                    f"{where}:{number}: an error declaration must fit on one line, got {line!r}"
+                    f"{location}:{number}: an error declaration must fit on one line, got {line!r}"
                 )
             yield CustomError(
                 matched["name"],
-                tuple(_parameters(matched["parameters"], reader.tags, f"{where}:{number}")),
+                tuple(_parameters(matched["parameters"], reader.tags, f"{location}:{number}")),
                 reader.group,
                 reader.tags.get("notice", ""),
             )
@@ -118,10 +120,12 @@ def _errors(source: str, where: str) -> Iterator[CustomError]:
             reader.forget()
 
 
-def _parameters(text: str, tags: dict[str, str], where: str) -> Iterator[Parameter]:
-    for one in filter(None, (part.strip() for part in text.split(","))):
-        kind, _, name = one.partition(" ")
+def _parameters(text: str, tags: dict[str, str], location: str) -> Iterator[Parameter]:
+    for parameter in filter(None, (part.strip() for part in text.split(","))):
+        kind, _, name = parameter.partition(" ")
         kind = kind.rpartition(".")[2]
         if not name.isidentifier() or not (ELEMENTARY.fullmatch(kind) or kind in OWN_TYPES):
-            raise SyntaxError(f"{where}: expected a parameter with a known type and a name, got {one!r}")
+            raise SyntaxError(
+                f"{location}: expected a parameter with a known type and a name, got {parameter!r}"
+            )
         yield Parameter(kind, name, tags.get(f"param {name}", ""))

@@ -181,6 +181,6 @@ def _feed_job(core: Core, deliveries: DeliveryWork, sender: TransactionSender) -
 def _describe(status: Mapping[str, Any]) -> str:
     tries = f" after {status['tries']} tries" if status.get("tries", 0) > 1 else ""
     error = f": {status['error']}" if status["error"] else ""
-    where = f" on chain {status['chain_id']}" if "chain_id" in status else ""
-    what = f"Feed {status['feed']}" if "feed" in status else "Delivery to the consumer contract"
-    return f"{what}{where}: {status['state']}{tries}{error}"
+    chain_suffix = f" on chain {status['chain_id']}" if "chain_id" in status else ""
+    subject = f"Feed {status['feed']}" if "feed" in status else "Delivery to the consumer contract"
+    return f"{subject}{chain_suffix}: {status['state']}{tries}{error}"

@@ -44,17 +44,19 @@ METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS)
 
 def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
     """Yield the source-chain delivery metrics. All values are zero if the node has no delivery job."""
-    counted = Counter(() if work is None else (one.state for one in work.owed.owed.values()))
+    counted = Counter(() if work is None else (delivery.state for delivery in work.owed.owed.values()))
     yield DELIVERIES.counted(
-        {(state,): counted[state] for state in (*(one.value for one in WorkState), "delivered")}
+        {(state,): counted[state] for state in (*(work_state.value for work_state in WorkState), "delivered")}
     )
     yield GIVEN_UP.one(0 if work is None else work.given_up)
 
 
 def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
     """Yield the delivery metrics of all destination chains."""
-    counted = Counter((str(work.chain_id), one.state) for work in works for one in work.owed.owed.values())
-    states = (*(one.value for one in WorkState), "delivered")
+    counted = Counter(
+        (str(work.chain_id), delivery.state) for work in works for delivery in work.owed.owed.values()
+    )
+    states = (*(work_state.value for work_state in WorkState), "delivered")
     yield REMOTE_DELIVERIES.counted(
         {
             (str(work.chain_id), state): counted[str(work.chain_id), state]

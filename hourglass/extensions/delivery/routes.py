@@ -26,13 +26,13 @@ def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
             job = next((job for job in jobs if job.chain_id == chain_id), None)
             if job is None:
                 raise ConfigError(Reason.UNKNOWN_NAME, f"This aggregator does not serve chain {chain_id}.")
-            made = await job.deliveries.certified(arguments, job.turns.me)
+            certified = await job.deliveries.certified(arguments, job.turns.me)
         except HourglassError as error:
             refusal = {"reason": error.reason.code, "detail": error.detail}
             return web.json_response(refusal, status=HTTPStatus.CONFLICT)
-        certificate = made.certificate.encode()
+        certificate = certified.certificate.encode()
         return web.json_response(
-            {"report": f"0x{made.report.hex()}", "certificate": f"0x{certificate.hex()}"}
+            {"report": f"0x{certified.report.hex()}", "certificate": f"0x{certificate.hex()}"}
         )
 
     return [web.post("/executions/{id}/reports", report)]
@@ -43,11 +43,13 @@ def _reported(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryAr
         match json.loads(body):
             case {"chain_id": int(chain), "phase": int(phase), "number": int(number), "result": str(result)}:
                 if 0 <= phase < 2**32 and 0 <= number < 2**64:
-                    told = bytes.fromhex(result.removeprefix("0x"))
-                    return ChainId(chain), DeliveryArguments(execution_id, PhaseIndex(phase), number, told)
+                    result_bytes = bytes.fromhex(result.removeprefix("0x"))
+                    return ChainId(chain), DeliveryArguments(
+                        execution_id, PhaseIndex(phase), number, result_bytes
+                    )
             case _:
                 pass
     except (ValueError, RecursionError):
         pass
-    wanted = '{"chain_id": 8453, "phase": 0, "number": <execution number>, "result": "0x…"}'
-    raise web.HTTPBadRequest(text=f"Invalid request body. Expected JSON of the form {wanted}.")
+    example = '{"chain_id": 8453, "phase": 0, "number": <execution number>, "result": "0x…"}'
+    raise web.HTTPBadRequest(text=f"Invalid request body. Expected JSON of the form {example}.")

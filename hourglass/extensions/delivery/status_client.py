@@ -29,11 +29,11 @@ def ask_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str,
 
 def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -> tuple[bytes, bytes] | str:
     """Request a cross-chain report from an aggregator. Return the report and its certificate, or an error message."""
-    told = {"phase": result.phase_index, "number": result.number, "result": "0x" + result.result.hex()}
-    asked = request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
-    asked.data = json.dumps(told | {"chain_id": chain_id}).encode("ascii")
+    body = {"phase": result.phase_index, "number": result.number, "result": "0x" + result.result.hex()}
+    http_request = request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
+    http_request.data = json.dumps(body | {"chain_id": chain_id}).encode("ascii")
     try:
-        match json.loads(fetch(asked, SIGNING_S, 2 * SIGNING_S, any_status=True)):
+        match json.loads(fetch(http_request, SIGNING_S, 2 * SIGNING_S, any_status=True)):
             case {"report": str(report), "certificate": str(certificate)}:
                 return bytes.fromhex(report[2:]), bytes.fromhex(certificate[2:])
             case {"reason": str(code), "detail": str(detail)}:

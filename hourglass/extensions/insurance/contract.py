@@ -94,12 +94,12 @@ class EvmCover(DeployedContract):
         """Return the offers for one workflow, or for all workflows, cheapest first."""
         found: list[CoverOffer] = []
         # Offers are numbered from 0 without gaps and are never removed.
-        is_released = self.contract is released_contract()
-        size, page_from = (AT_ONCE, self._one_by_one) if is_released else (PAGE, self._page)
+        is_first_version = self.contract is released_contract()
+        size, page_from = (AT_ONCE, self._one_by_one) if is_first_version else (PAGE, self._page)
         while not len(found) % size and (page := await page_from(len(found))):
             found += page
-        wanted = [one for one in found if workflow_id in (None, one.workflow_id)]
-        return tuple(sorted(wanted, key=lambda one: (one.premium_bps, one.number)))
+        wanted = [offer for offer in found if workflow_id in (None, offer.workflow_id)]
+        return tuple(sorted(wanted, key=lambda offer: (offer.premium_bps, offer.number)))
 
     async def _page(self, first: int) -> list[CoverOffer]:
         page = await self.read_one("offersFrom", first, PAGE)
@@ -107,7 +107,7 @@ class EvmCover(DeployedContract):
 
     async def _one_by_one(self, first: int) -> list[CoverOffer]:
         page = await all_of(self._offer_if_any(number) for number in range(first, first + AT_ONCE))
-        return [one for one in page if one is not None]
+        return [offer for offer in page if offer is not None]
 
     async def _offer_if_any(self, number: int) -> CoverOffer | None:
         try:
@@ -121,14 +121,14 @@ class EvmCover(DeployedContract):
         Raises `ConfigError(UNKNOWN_NAME)` if there is no such offer.
         """
         wanted = keccak(payload)
-        offers = [one for one in await self.offers(workflow_id) if one.payload_hash == wanted]
-        for one in offers:
-            if one.available_wei >= amount_wei:
-                return one
-        most = ETHER.shown(max((one.available_wei for one in offers), default=0))
+        offers = [offer for offer in await self.offers(workflow_id) if offer.payload_hash == wanted]
+        for offer in offers:
+            if offer.available_wei >= amount_wei:
+                return offer
+        largest_available = ETHER.shown(max((offer.available_wei for offer in offers), default=0))
         detail = (
             f"No offer covers {ETHER.shown(amount_wei)} for one execution of this workflow with this payload. The "
-            f"largest available amount is {most}. `hourglass cover list` shows all offers."
+            f"largest available amount is {largest_available}. `hourglass cover list` shows all offers."
         )
         raise ConfigError(Reason.UNKNOWN_NAME, detail)
 
@@ -167,7 +167,9 @@ def _offer(number: int, fields: Sequence[Any]) -> CoverOffer:
 
 def started_in(receipt: Receipt) -> ExecutionId:
     """Return the ID of the execution that a transaction started."""
-    (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+    (started,) = (
+        logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+    )
     return started.execution_id
 
 

@@ -111,8 +111,13 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         """Return the execution's 1-based number. Raises `ChainError(UNKNOWN_EXECUTION)` for an unknown ID."""
         view = await self.chain.execution(execution_id)
         if view is not None:
-            which = self.chain.chain_id, self.chain.state_machine, view, await self._count_until(None)
-            found = await asyncio.to_thread(number_among, *which)
+            search_arguments = (
+                self.chain.chain_id,
+                self.chain.state_machine,
+                view,
+                await self._count_until(None),
+            )
+            found = await asyncio.to_thread(number_among, *search_arguments)
             if found is not None:
                 return found
         raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
@@ -152,12 +157,15 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         found = await gas_to_deliver(self.chain, self.address, data, sender, after_pool)
         if isinstance(found, DeliveryRefusal):
             return await self._with_limit(found, arguments)
-        ready = DeliverResult(self.address, data, min_gas=found)
-        if not self.judges_for_receivers and (judged := await self._judged(arguments, ready)) is not ready:
-            return judged
+        delivery_call = DeliverResult(self.address, data, min_gas=found)
+        if (
+            not self.judges_for_receivers
+            and (checked := await self._judged(arguments, delivery_call)) is not delivery_call
+        ):
+            return checked
         if self.only_paid:
-            await self._require_payment(arguments, ready, sender, after_pool)
-        return ready
+            await self._require_payment(arguments, delivery_call, sender, after_pool)
+        return delivery_call
 
     async def _with_limit(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
         """Add the consumer's gas limit to the error text if the consumer may have run out of gas."""
@@ -171,7 +179,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         return replace(refusal, error=UNEXPLAINED + limit)
 
     async def _judged(
-        self, arguments: DeliveryArguments, ready: DeliverResult
+        self, arguments: DeliveryArguments, delivery_call: DeliverResult
     ) -> DeliverResult | DeliveryRefusal:
         """Reject a third party's result for a Chainlink CRE consumer, because an older contract does not."""
         execution = await self.chain.execution(arguments.execution_id)
@@ -179,9 +187,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             return DeliveryRefusal(Refused.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
         if consumer is None or not await is_receiver(self.chain, consumer.account):
-            return ready
+            return delivery_call
         if await self.is_own_start(execution.workflow_id, execution.initiator):
-            return replace(ready, is_judged=False)
+            return replace(delivery_call, is_judged=False)
         error = f"the execution was started by a third party: {execution.initiator}"
         return DeliveryRefusal(Refused.DECLINED, error, is_judged=False)
 
@@ -197,13 +205,13 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             raise ChainError(Reason.DELIVERY_UNPAID, "The state machine has no fee vault.")
         allowance = await vault.allowance(workflow.creator, self.address)
         available = 0 if allowance is None else allowance.available
-        quote, highest = await self.chain.fees(), (await vault.schedule()).max_gas_price_wei
+        quote, max_gas_price_wei = await self.chain.fees(), (await vault.schedule()).max_gas_price_wei
         price = quote.base_fee_wei + quote.priority_fee_wei
         cost = price * await self.chain.estimate_gas(call, sender, after_pool)
-        if price > highest or cost > available:
+        if price > max_gas_price_wei or cost > available:
             detail = (
                 f"The delivery costs {ETHER.shown(cost)}, but {workflow.creator} currently reimburses up to "
-                f"{ETHER.shown(available)}, at a gas price of at most {highest / WEI_PER_GWEI:g} gwei."
+                f"{ETHER.shown(available)}, at a gas price of at most {max_gas_price_wei / WEI_PER_GWEI:g} gwei."
             )
             raise ChainError(Reason.DELIVERY_UNPAID, detail)
 

@@ -48,8 +48,8 @@ async def name_consumers(
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = definition.consumers.get(index)
-        known = await deliveries.consumer_of(workflow_id, index)
-        if known == wanted:
+        current = await deliveries.consumer_of(workflow_id, index)
+        if current == wanted:
             continue
         call = naming(deliveries.address, workflow_id, index, wanted)
         gas_used += (await sender.send(call)).gas_used
@@ -60,8 +60,8 @@ def naming(
     deliveries: Address, workflow_id: WorkflowId, phase_index: PhaseIndex, wanted: Consumer | None
 ) -> CallContract:
     """Build the `setConsumer` call for a phase. If `wanted` is None, the call removes the phase's consumer."""
-    named = wanted or Consumer(ZERO_ADDRESS)
+    consumer = wanted or Consumer(ZERO_ADDRESS)
     data = load_contract("Deliveries").call(
-        "setConsumer", workflow_id, phase_index, str(named.account), named.gas_limit
+        "setConsumer", workflow_id, phase_index, str(consumer.account), consumer.gas_limit
     )
     return CallContract(deliveries, data)

@@ -41,7 +41,7 @@ async def judges_for_receivers(chain: "EvmChain", deliveries: Address) -> bool:
 async def is_receiver(chain: "EvmChain", consumer: Address) -> bool:
     """Return True if the consumer is a Chainlink CRE receiver. Return False if the address has no contract."""
     try:
-        (judges,) = await chain.view(
+        (is_result_consumer,) = await chain.view(
             load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER
         )
     except RevertedError:
@@ -50,4 +50,4 @@ async def is_receiver(chain: "EvmChain", consumer: Address) -> bool:
         if error.reason is Reason.CONTRACT_MISSING:
             return False
         raise
-    return not judges
+    return not is_result_consumer

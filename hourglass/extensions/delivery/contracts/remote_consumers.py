@@ -49,19 +49,21 @@ async def name_remote_consumers(
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = {
-            one.chain_id: _settled(one, reports.chain.chain_id)
-            for one in definition.phases[index].remote_consumers
+            consumer.chain_id: _settled(consumer, reports.chain.chain_id)
+            for consumer in definition.phases[index].remote_consumers
         }
-        for which in sorted({*others, *(one for one in wanted if one is not None)}):
-            chain_id = ChainId(which)
+        for destination in sorted(
+            {*others, *(wanted_chain for wanted_chain in wanted if wanted_chain is not None)}
+        ):
+            chain_id = ChainId(destination)
             if await reports.consumer_of(workflow_id, index, chain_id) != wanted.get(chain_id):
                 call = reports.naming(workflow_id, index, chain_id, wanted.get(chain_id))
                 gas_used += (await sender.send(call)).gas_used
     return gas_used
 
 
-def _settled(consumer: Consumer, home: ChainId) -> Consumer:
+def _settled(consumer: Consumer, source_chain: ChainId) -> Consumer:
     """Apply the default for `confirmations`: finality, except on a local chain, which may mine only on demand."""
     if consumer.confirmations is not None:
         return consumer
-    return replace(consumer, confirmations=0 if home == LOCAL_CHAIN else UNTIL_FINALIZED)
+    return replace(consumer, confirmations=0 if source_chain == LOCAL_CHAIN else UNTIL_FINALIZED)

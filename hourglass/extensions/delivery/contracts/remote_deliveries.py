@@ -58,9 +58,13 @@ class EvmRemoteDeliveries(DeployedContract):
         if self._terms is None:
             with self._named():
                 await self.chain.check_id()
-                home, reports, verifier, avs, number, threshold = [await self.read_one(one) for one in TERMS]
+                source_chain, reports, verifier, avs, number, threshold = [
+                    await self.read_one(view) for view in TERMS
+                ]
                 limits = await self._limits()
-            self._terms = RemoteTerms(home, reports, verifier, OperatorSetId(avs, number), threshold, limits)
+            self._terms = RemoteTerms(
+                source_chain, reports, verifier, OperatorSetId(avs, number), threshold, limits
+            )
         return self._terms
 
     async def _limits(self) -> RemoteLimits | None:
@@ -73,13 +77,13 @@ class EvmRemoteDeliveries(DeployedContract):
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
         terms = await self.terms()
         with self._named():
-            (newest,) = await self.chain.view(
+            (latest_timestamp,) = await self.chain.view(
                 load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", terms.operator_set
             )
-        if not newest:
+        if not latest_timestamp:
             detail = f"Chain {self.chain_id} has no stake table of operator set {terms.operator_set} yet."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        return ReferenceTimestamp(newest)
+        return ReferenceTimestamp(latest_timestamp)
 
     async def is_delivered(
         self,

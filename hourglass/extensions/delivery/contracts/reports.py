@@ -55,16 +55,18 @@ class EvmReports(FollowedContract[LoggedNaming]):
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """Return the ABI-decoded cross-chain report of a result for the destination chain `chain_id`."""
-        which = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
-        return cast("Sequence[Any]", await self.read_one("reportOf", chain_id, *which))
+        result_arguments = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
+        return cast("Sequence[Any]", await self.read_one("reportOf", chain_id, *result_arguments))
 
     def naming(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId, wanted: Consumer | None
     ) -> CallContract:
         """Build the `setConsumer` call for a destination chain. If `wanted` is None, the call removes the consumer."""
         named = wanted or Consumer(ZERO_ADDRESS)
-        which = workflow_id, phase_index, chain_id
-        return self.call("setConsumer", *which, named.account, named.gas_limit, named.confirmations or 0)
+        consumer_key = workflow_id, phase_index, chain_id
+        return self.call(
+            "setConsumer", *consumer_key, named.account, named.gas_limit, named.confirmations or 0
+        )
 
 
 async def open_reports(chain: EvmChain, config: ChainConfig) -> EvmReports | None:

@@ -98,9 +98,9 @@ class DeliveryWork(Work[OwedResult]):
     def add_earlier(self, earlier: Earlier[Any]) -> None:
         """Apply a batch of backfilled historical events."""
         events = [
-            (one.block, one.event)
-            for one in earlier.events
-            if isinstance(one, LoggedEvent | LoggedDeliveryEvent)
+            (logged.block, logged.event)
+            for logged in earlier.events
+            if isinstance(logged, LoggedEvent | LoggedDeliveryEvent)
         ]
         self.owed.add_earlier(events, self.now, earlier.is_last)
         if earlier.is_last or self.owed.first - earlier.first >= LATEST.blocks(self.turns.pace.block_s):
@@ -131,31 +131,31 @@ class DeliveryWork(Work[OwedResult]):
         while True:
             await self._unknown.wait()
             self._unknown.clear()
-            owed, contract = self.owed, self.deliveries
+            pending, contract = self.owed, self.deliveries
             await self._learn_count()
-            for execution in owed.unknown_executions:
+            for execution in pending.unknown_executions:
                 workflow = await insist(partial(contract.workflow_of, execution), what="deliveries")
                 if workflow is not None:
                     number = await insist(partial(contract.number_of, execution), what="deliveries")
-                    owed.know_execution(execution, workflow, number)
-            for place in owed.unknown_places:
-                consumer = await insist(partial(contract.consumer_of, *place), what="deliveries")
-                owed.know_consumer(place, consumer)
+                    pending.know_execution(execution, workflow, number)
+            for phase_key in pending.unknown_places:
+                consumer = await insist(partial(contract.consumer_of, *phase_key), what="deliveries")
+                pending.know_consumer(phase_key, consumer)
             self.news.set()
 
     async def _learn_count(self) -> None:
-        owed = self.owed
-        if owed.started_before is None:
-            read = partial(self.deliveries.executions_before, owed.first)
-            owed.know_count(await insist(read, what="deliveries"))
+        pending = self.owed
+        if pending.started_before is None:
+            read = partial(self.deliveries.executions_before, pending.first)
+            pending.know_count(await insist(read, what="deliveries"))
 
     async def _learn_owners(self) -> None:
         while True:
             await self.news.wait()
             try:
                 for workflow, initiator in self.owed.unknown_starts:
-                    is_own = await self.deliveries.is_own_start(workflow, initiator)
-                    self.owed.owners.learn((workflow, initiator), is_own)
+                    is_sponsored = await self.deliveries.is_own_start(workflow, initiator)
+                    self.owed.owners.learn((workflow, initiator), is_sponsored)
             except Exception as error:
                 log.warning("it is unknown whose executions results come from", error=str(error))
                 await asyncio.sleep(OWNERS_AGAIN_S)
@@ -167,67 +167,72 @@ class DeliveryWork(Work[OwedResult]):
         """Return the pending deliveries in the order in which their phases completed."""
         return self.owed.open() if self._has_read_latest else ()
 
-    def ready_at(self, one: OwedResult) -> float:
+    def ready_at(self, delivery: OwedResult) -> float:
         """Return the time at which this node may send the delivery, or infinity if it should not be sent.
 
         All executions of a workflow share one leader rotation. With different leaders, a later result could arrive
         first, and many consumers would then reject the earlier result.
         """
-        if one.progress.state in OVER or self.owed.consumer_of(*one.place) is None:
+        if delivery.progress.state in OVER or self.owed.consumer_of(*delivery.place) is None:
             return float("inf")
-        if self.is_strangers(one) and self.owed.owners.reverts(one.place) >= MOST_PAID_FOR_STRANGERS:
+        if (
+            self.is_strangers(delivery)
+            and self.owed.owners.reverts(delivery.place) >= MOST_PAID_FOR_STRANGERS
+        ):
             return float("inf")
-        return self.turns.begins_at(one.progress, ExecutionId(one.workflow_id), one.arguments.phase_index)
+        return self.turns.begins_at(
+            delivery.progress, ExecutionId(delivery.workflow_id), delivery.arguments.phase_index
+        )
 
-    def group_of(self, one: OwedResult) -> Hashable:
+    def group_of(self, delivery: OwedResult) -> Hashable:
         """Group by workflow and phase, so that one workflow cannot starve another."""
-        return one.place
+        return delivery.place
 
-    def is_strangers(self, one: OwedResult) -> bool:
+    def is_strangers(self, delivery: OwedResult) -> bool:
         """Return True if the result comes from an unsponsored (third-party) execution."""
-        return self.owed.owners.is_strangers(one.start)
+        return self.owed.owners.is_strangers(delivery.start)
 
-    def chosen(self, one: OwedResult) -> None:
+    def chosen(self, delivery: OwedResult) -> None:
         """Queue the delivery behind the previous one for the same consumer.
 
         A consumer's deliveries are simulated and sent in order, without waiting for the previous one to be mined.
         """
-        self._order[one] = self._latest.get(one.place), asyncio.Event()
-        self._latest[one.place] = self._order[one][1]
+        self._order[delivery] = self._latest.get(delivery.place), asyncio.Event()
+        self._latest[delivery.place] = self._order[delivery][1]
 
-    async def do(self, one: OwedResult) -> None:
+    async def do(self, delivery: OwedResult) -> None:
         """Simulate the delivery and send it if the simulation succeeds."""
-        before, simulated = self._order.pop(one)
+        before, simulated = self._order.pop(delivery)
         try:
             if before is not None:
                 await before.wait()
-            ready = await self._prepare(one)
+            prepared = await self._prepare(delivery)
         finally:
             simulated.set()
-            if self._latest.get(one.place) is simulated:
-                del self._latest[one.place]
-        if not ready.is_judged:
-            ready = self._judged(one, ready)
-        if isinstance(ready, DeliveryRefusal):
-            self._refused(one, ready)
+            if self._latest.get(delivery.place) is simulated:
+                del self._latest[delivery.place]
+        if not prepared.is_judged:
+            prepared = self._judged(delivery, prepared)
+        if isinstance(prepared, DeliveryRefusal):
+            self._refused(delivery, prepared)
             return
         if self.stopping.is_set():
             return
         try:
-            receipt = await self.send(ready)
+            receipt = await self.send(prepared)
         except RevertedError as error:
-            await self._explain(one, error)
+            await self._explain(delivery, error)
             return
-        self._took(one)
-        log.info("delivered", gas_used=receipt.gas_used, **self.named(one))
+        self._took(delivery)
+        log.info("delivered", gas_used=receipt.gas_used, **self.named(delivery))
 
-    async def _prepare(self, one: OwedResult) -> DeliverResult | DeliveryRefusal:
-        if self.is_stream is not None and await self.is_stream(*one.place):
+    async def _prepare(self, delivery: OwedResult) -> DeliverResult | DeliveryRefusal:
+        if self.is_stream is not None and await self.is_stream(*delivery.place):
             return DeliveryRefusal(
                 Refused.DECLINED,
                 "a stream phase delivers its values to a feed, so its final result is not delivered",
             )
-        return await self.deliveries.prepare(one.arguments, self.turns.me)
+        return await self.deliveries.prepare(delivery.arguments, self.turns.me)
 
     async def deliver_with(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
         """Send the delivery directly after the transaction that submits its result, so that both land in one block.
@@ -240,9 +245,9 @@ class DeliveryWork(Work[OwedResult]):
             return
         try:
             for _ in range(POOL_LOOKS):
-                ready = await self.deliveries.prepare(arguments, self.turns.me, after_pool=True)
-                if isinstance(ready, DeliverResult) and ready.is_judged:
-                    await send(ready)
+                prepared = await self.deliveries.prepare(arguments, self.turns.me, after_pool=True)
+                if isinstance(prepared, DeliverResult) and prepared.is_judged:
+                    await send(prepared)
                     return
                 await asyncio.sleep(POOL_LOOK_S)
         except ChainError as error:
@@ -250,56 +255,58 @@ class DeliveryWork(Work[OwedResult]):
                 self.owed.only_mined.add((arguments.workflow_id, arguments.phase_index))
 
     def _judged(
-        self, one: OwedResult, ready: DeliverResult | DeliveryRefusal
+        self, delivery: OwedResult, prepared: DeliverResult | DeliveryRefusal
     ) -> DeliverResult | DeliveryRefusal:
         """Reject a stale result on behalf of a consumer that cannot detect it, and warn once about that consumer."""
-        if one.place not in self._unprotected:
-            self._unprotected.add(one.place)
-            consumer = self.owed.consumer_of(*one.place)
+        if delivery.place not in self._unprotected:
+            self._unprotected.add(delivery.place)
+            consumer = self.owed.consumer_of(*delivery.place)
             named = {"consumer": "" if consumer is None else str(consumer.account)}
-            log.warning("a consumer obeys strangers", detail=REMEDY, **named, **self.named(one))
-        latest = self.owed.later_than(one)
+            log.warning("a consumer obeys strangers", detail=REMEDY, **named, **self.named(delivery))
+        latest = self.owed.later_than(delivery)
         if latest is None:
-            return ready
+            return prepared
         return DeliveryRefusal(
             Refused.DECLINED, f"the consumer already has the result of a later execution: {latest}"
         )
 
-    async def _explain(self, one: OwedResult, error: RevertedError) -> None:
+    async def _explain(self, delivery: OwedResult, error: RevertedError) -> None:
         """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
             raise ChainError(error.reason, "Another account's transaction is already pending.") from error
-        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare(one.arguments, self.turns.me)
+        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare(
+            delivery.arguments, self.turns.me
+        )
         if not isinstance(found, DeliveryRefusal):
             found = DeliveryRefusal(
                 Refused.TRY_AGAIN, "the delivery succeeds in simulation but reverts when sent"
             )
-        self._refused(one, found, is_paid=True)
+        self._refused(delivery, found, is_paid=True)
 
-    def _took(self, one: OwedResult) -> None:
+    def _took(self, delivery: OwedResult) -> None:
         """Record that the consumer has processed the result, whichever node delivered it."""
-        self.owed.acted(one)
-        one.progress.done(self.now)
+        self.owed.acted(delivery)
+        delivery.progress.done(self.now)
 
-    def _refused(self, one: OwedResult, refusal: DeliveryRefusal, is_paid: bool = False) -> None:
+    def _refused(self, delivery: OwedResult, refusal: DeliveryRefusal, is_paid: bool = False) -> None:
         if refusal.leads_to is Refused.DELIVERED:
-            self._took(one)
+            self._took(delivery)
             return
         if refusal.leads_to is Refused.MISCOUNTED:
             self.read_again()
             raise ChainError(Reason.UNKNOWN_EXECUTION, refusal.error)
-        progress, is_strangers = one.progress, self.is_strangers(one)
+        progress, is_unsponsored = delivery.progress, self.is_strangers(delivery)
         before = progress.state, progress.error
         if refusal.leads_to is Refused.TRY_AGAIN:
-            if is_strangers:
+            if is_unsponsored:
                 progress.waits = replace(self.waits, most_paid=MOST_PAID_FOR_STRANGERS)
             progress.refused(self.now, refusal.error, is_paid)
         else:
             is_declined = refusal.leads_to is Refused.DECLINED
             progress.end(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
-        if is_strangers:
+        if is_unsponsored:
             if is_paid:
-                self.owed.owners.reverted(one.place)
+                self.owed.owners.reverted(delivery.place)
             if progress.state is WorkState.GIVEN_UP:
                 # Any third party can produce a result that no consumer accepts, so this does not count as an abandoned
                 # delivery.
@@ -312,11 +319,11 @@ class DeliveryWork(Work[OwedResult]):
             WorkState.GIVEN_UP: "a delivery is given up",
             WorkState.DECLINED: "the consumer does not need this result",
         }.get(progress.state, "a delivery is tried again later")
-        self.tell(one, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
+        self.tell(delivery, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
 
-    def named(self, one: OwedResult) -> dict[str, object]:
+    def named(self, delivery: OwedResult) -> dict[str, object]:
         """Return the log fields that identify the delivery."""
-        return {"execution": one.arguments.execution_id.hex(), "phase": one.arguments.phase_index}
+        return {"execution": delivery.arguments.execution_id.hex(), "phase": delivery.arguments.phase_index}
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
@@ -324,16 +331,16 @@ class DeliveryWork(Work[OwedResult]):
         """Return the status of an execution's deliveries as JSON-serializable records."""
         return [
             {
-                "phase": one.arguments.phase_index,
-                "number": one.arguments.number,
-                "state": one.state,
-                "tries": one.progress.tries,
-                "error": one.progress.error,
+                "phase": delivery.arguments.phase_index,
+                "number": delivery.arguments.number,
+                "state": delivery.state,
+                "tries": delivery.progress.tries,
+                "error": delivery.progress.error,
                 "next_try_in_s": (
                     None
-                    if one.delivered is not None or one.progress.state in OVER
-                    else round(max(0.0, one.progress.next_try - self.now))
+                    if delivery.delivered is not None or delivery.progress.state in OVER
+                    else round(max(0.0, delivery.progress.next_try - self.now))
                 ),
             }
-            for one in self.owed.of_execution(execution_id)
+            for delivery in self.owed.of_execution(execution_id)
         ]

@@ -169,9 +169,9 @@ class OwedResults:
             case ConsumerSet():
                 place = event.workflow_id, event.phase_index
                 self._consumers.setdefault(place, []).append((block, event.consumer))
-                for one in self.open():
-                    if one.place == place:
-                        one.progress.begin_again(now)
+                for delivery in self.open():
+                    if delivery.place == place:
+                        delivery.progress.begin_again(now)
             case _:
                 self._add_either(block, event, now)
         if block >= self._pruned_at + self.rewind_blocks:
@@ -184,16 +184,18 @@ class OwedResults:
 
         `is_last` is True if no earlier event is relevant.
         """
-        started = [(block, one) for block, one in events if isinstance(one, WorkflowExecutionStarted)]
+        started = [(block, event) for block, event in events if isinstance(event, WorkflowExecutionStarted)]
         self._earliest_number -= len(started)
         for number, (block, begun) in enumerate(started, self._earliest_number):
             self._started[begun.execution_id] = _Started(begun.workflow_id, number, block, begun.initiator)
-        named: dict[Place, list[tuple[BlockNumber, Consumer | None]]] = {}
+        consumer_history: dict[Place, list[tuple[BlockNumber, Consumer | None]]] = {}
         for block, event in events:
             if isinstance(event, ConsumerSet):
-                named.setdefault((event.workflow_id, event.phase_index), []).append((block, event.consumer))
-        for place, earlier in named.items():
-            later = [one for one in self._consumers.get(place, []) if one[0] != SINCE_EVER]
+                consumer_history.setdefault((event.workflow_id, event.phase_index), []).append(
+                    (block, event.consumer)
+                )
+        for place, earlier in consumer_history.items():
+            later = [entry for entry in self._consumers.get(place, []) if entry[0] != SINCE_EVER]
             self._consumers[place] = earlier + later
         for block, event in events:
             self._add_either(block, event, now)
@@ -205,7 +207,7 @@ class OwedResults:
         for _, begun in started:
             if self._is_past(self._ended.get(begun.execution_id)) and begun.execution_id not in waiting:
                 del self._ended[begun.execution_id], self._started[begun.execution_id]
-        self.owed = OrderedDict(sorted(self.owed.items(), key=lambda one: one[1].completed))
+        self.owed = OrderedDict(sorted(self.owed.items(), key=lambda item: item[1].completed))
 
     def _is_past(self, block: BlockNumber | None) -> bool:
         """Return True if `block` precedes the first followed block. A reorg that deep triggers a full rescan."""
@@ -240,7 +242,7 @@ class OwedResults:
         for key in tuple(self._undecided):
             self._decide_one(key)
         if len(self._undecided) > MAX_GIVEN_UP:
-            latest = sorted(self._undecided.items(), key=lambda one: one[1].block)[-MAX_GIVEN_UP:]
+            latest = sorted(self._undecided.items(), key=lambda item: item[1].block)[-MAX_GIVEN_UP:]
             self._undecided = dict(latest)
 
     def _decide_one(self, key: Key) -> None:
@@ -249,18 +251,18 @@ class OwedResults:
         A consumer receives only results that completed after it was set, so a new consumer is not flooded with old
         results.
         """
-        one, started, before = self._undecided[key], self._started.get(key[0]), []
+        completed, started, before = self._undecided[key], self._started.get(key[0]), []
         if started is not None:
-            named = self._consumers.get((started.workflow_id, key[1]), [])
-            before = [consumer for block, consumer in named if block <= one.block]
+            consumer_history = self._consumers.get((started.workflow_id, key[1]), [])
+            before = [consumer for block, consumer in consumer_history if block <= completed.block]
             if before and before[-1] is not None:
                 if self.started_before is None:
                     return
                 number, workflow = self.started_before + started.number, started.workflow_id
-                arguments = DeliveryArguments(*key, number, one.result, workflow)
+                arguments = DeliveryArguments(*key, number, completed.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
-                progress, delivered = Progress(one.since, self.waits), self._delivered.get(key)
-                self.owed[key] = OwedResult(arguments, workflow, one.block, progress, start, delivered)
+                progress, delivered = Progress(completed.since, self.waits), self._delivered.get(key)
+                self.owed[key] = OwedResult(arguments, workflow, completed.block, progress, start, delivered)
         if before or self.is_whole:
             del self._undecided[key]
             self._delivered.pop(key, None)
@@ -275,21 +277,23 @@ class OwedResults:
     @property
     def unknown_executions(self) -> tuple[ExecutionId, ...]:
         """Executions that have a new result but whose start event has not been seen."""
-        new = (key[0] for key, one in self._undecided.items() if one.block >= self.first)
-        return tuple(dict.fromkeys(one for one in new if one not in self._started))
+        new = (key[0] for key, completed in self._undecided.items() if completed.block >= self.first)
+        return tuple(dict.fromkeys(execution_id for execution_id in new if execution_id not in self._started))
 
     @property
     def unknown_places(self) -> tuple[Place, ...]:
         """Phases that have a result but for which no `ConsumerSet` event has been seen."""
         started = ((self._started.get(execution), phase) for execution, phase in self._undecided)
-        places = dict.fromkeys((one.workflow_id, phase) for one, phase in started if one is not None)
-        return tuple(one for one in places if one not in self._consumers)
+        places = dict.fromkeys(
+            (execution.workflow_id, phase) for execution, phase in started if execution is not None
+        )
+        return tuple(phase_key for phase_key in places if phase_key not in self._consumers)
 
     @property
     def unknown_starts(self) -> tuple[Start, ...]:
         """Initiators of pending deliveries whose sponsorship is not known yet."""
-        starts = dict.fromkeys(one.start for one in self.open() if one.start is not None)
-        return tuple(one for one in starts if not self.owners.knows(one))
+        starts = dict.fromkeys(delivery.start for delivery in self.open() if delivery.start is not None)
+        return tuple(start for start in starts if not self.owners.knows(start))
 
     def know_count(self, started_before: int) -> None:
         """Record the number of executions that started before the first followed block."""
@@ -313,91 +317,109 @@ class OwedResults:
         """Undo all events from block `first_removed` on. Raises `RewindError` if that block has been pruned."""
         if first_removed <= self._forgotten_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
-        kept = {which: one for which, one in self._started.items() if one.block < first_removed}
+        kept = {
+            execution_id: started
+            for execution_id, started in self._started.items()
+            if started.block < first_removed
+        }
         self._latest_number -= len(self._started) - len(kept)
         self._started = kept
-        self._acted_on = {which: min(number, self._latest_number) for which, number in self._acted_on.items()}
-        self._ended = {which: block for which, block in self._ended.items() if block < first_removed}
-        self._delivered = {which: block for which, block in self._delivered.items() if block < first_removed}
-        self._undecided = {which: one for which, one in self._undecided.items() if one.block < first_removed}
-        for named in self._consumers.values():
-            named[:] = [one for one in named if one[0] < first_removed]
-        for key in [key for key, one in self.owed.items() if one.completed >= first_removed]:
+        self._acted_on = {
+            consumer_key: min(number, self._latest_number) for consumer_key, number in self._acted_on.items()
+        }
+        self._ended = {
+            execution_id: block for execution_id, block in self._ended.items() if block < first_removed
+        }
+        self._delivered = {key: block for key, block in self._delivered.items() if block < first_removed}
+        self._undecided = {
+            key: completed for key, completed in self._undecided.items() if completed.block < first_removed
+        }
+        for consumer_history in self._consumers.values():
+            consumer_history[:] = [entry for entry in consumer_history if entry[0] < first_removed]
+        for key in [key for key, delivery in self.owed.items() if delivery.completed >= first_removed]:
             del self.owed[key]
-        for one in self.owed.values():
-            is_back = one.delivered is not None and one.delivered >= first_removed
-            if is_back or (one.delivered is None and one.progress.state is WorkState.SENT):
-                one.delivered = None
-                one.progress.begin_again(now)
+        for delivery in self.owed.values():
+            is_reorged = delivery.delivered is not None and delivery.delivered >= first_removed
+            if is_reorged or (delivery.delivered is None and delivery.progress.state is WorkState.SENT):
+                delivery.delivered = None
+                delivery.progress.begin_again(now)
 
     def _prune(self, block: BlockNumber) -> None:
         """Drop entries that a reorg can no longer affect, and the oldest abandoned deliveries."""
         self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)
-        for which in [which for which, ended in self._ended.items() if ended < settled]:
-            if self._started.pop(which, None) is not None or self.is_whole:
-                del self._ended[which]
-        open_ones = {key: one for key, one in self.owed.items() if one.delivered is None}
-        strangers = [
+        for execution_id in [execution_id for execution_id, ended in self._ended.items() if ended < settled]:
+            if self._started.pop(execution_id, None) is not None or self.is_whole:
+                del self._ended[execution_id]
+        undelivered = {key: delivery for key, delivery in self.owed.items() if delivery.delivered is None}
+        unsponsored = [
             key
-            for key, one in open_ones.items()
-            if one.progress.tries and self.owners.is_strangers(one.start)
+            for key, delivery in undelivered.items()
+            if delivery.progress.tries and self.owners.is_strangers(delivery.start)
         ]
-        seen = set(strangers)
-        over = [key for key, one in open_ones.items() if one.progress.state in OVER and key not in seen]
-        done = [key for key, one in self.owed.items() if (one.delivered or settled) < settled]
-        for key in {*done, *over[:-MAX_GIVEN_UP], *strangers[:-MAX_GIVEN_UP]}:
+        seen = set(unsponsored)
+        finished = [
+            key
+            for key, delivery in undelivered.items()
+            if delivery.progress.state in OVER and key not in seen
+        ]
+        done = [key for key, delivery in self.owed.items() if (delivery.delivered or settled) < settled]
+        for key in {*done, *finished[:-MAX_GIVEN_UP], *unsponsored[:-MAX_GIVEN_UP]}:
             del self.owed[key]
         self._forgotten_through = BlockNumber(settled - 1)
 
     # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
-    def expected(self, which: Key, result: bytes) -> DeliveryArguments | None:
+    def expected(self, key: Key, result: bytes) -> DeliveryArguments | None:
         """Return the arguments for delivering a result in the same block that submits it.
 
         Returns None if the phase has no consumer, the execution is unsponsored, an earlier result is still pending, or
         a same-block delivery for this phase has reverted before.
         """
-        started = self._started.get(which[0])
+        started = self._started.get(key[0])
         if started is None or started.initiator is None or self.started_before is None:
             return None
-        place = started.workflow_id, which[1]
-        is_strangers = self.owners.is_strangers((started.workflow_id, started.initiator))
-        if self.consumer_of(*place) is None or is_strangers or place in self.only_mined:
+        place = started.workflow_id, key[1]
+        is_unsponsored = self.owners.is_strangers((started.workflow_id, started.initiator))
+        if self.consumer_of(*place) is None or is_unsponsored or place in self.only_mined:
             return None
-        if any(one.place == place for one in self.open()):
+        if any(delivery.place == place for delivery in self.open()):
             return None
-        return DeliveryArguments(*which, self.started_before + started.number, result, started.workflow_id)
+        return DeliveryArguments(*key, self.started_before + started.number, result, started.workflow_id)
 
     def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the phase's current consumer, or None."""
-        named = self._consumers.get((workflow_id, phase_index))
-        return named[-1][1] if named else None
+        consumer_history = self._consumers.get((workflow_id, phase_index))
+        return consumer_history[-1][1] if consumer_history else None
 
     def open(self) -> Iterator[OwedResult]:
         """Iterate over the deliveries that have no `Delivered` event yet."""
-        return (one for one in self.owed.values() if one.delivered is None)
+        return (delivery for delivery in self.owed.values() if delivery.delivered is None)
 
-    def acted(self, one: OwedResult) -> None:
+    def acted(self, delivery: OwedResult) -> None:
         """Record that the consumer has processed the result, whichever node delivered it."""
-        self.owners.took(one.start, one.place)
-        if (consumer := self.consumer_of(*one.place)) is not None and self.started_before is not None:
-            self._acted(consumer.account, one.workflow_id, one.arguments.number - self.started_before)
+        self.owners.took(delivery.start, delivery.place)
+        if (consumer := self.consumer_of(*delivery.place)) is not None and self.started_before is not None:
+            self._acted(
+                consumer.account, delivery.workflow_id, delivery.arguments.number - self.started_before
+            )
 
     def _acted(self, consumer: Address, workflow_id: WorkflowId, number: int) -> None:
-        which = consumer, workflow_id
-        self._acted_on[which] = max(number, self._acted_on.get(which, number))
+        consumer_key = consumer, workflow_id
+        self._acted_on[consumer_key] = max(number, self._acted_on.get(consumer_key, number))
 
-    def later_than(self, one: OwedResult) -> int | None:
+    def later_than(self, delivery: OwedResult) -> int | None:
         """Return the number of the latest execution that the consumer has processed, if it is later than this
         delivery's.
         """
-        consumer = self.consumer_of(*one.place)
-        latest = None if consumer is None else self._acted_on.get((consumer.account, one.workflow_id))
+        consumer = self.consumer_of(*delivery.place)
+        latest = None if consumer is None else self._acted_on.get((consumer.account, delivery.workflow_id))
         if latest is None or self.started_before is None:
             return None
         number = self.started_before + latest
-        return number if number > one.arguments.number else None
+        return number if number > delivery.arguments.number else None
 
     def of_execution(self, execution_id: ExecutionId) -> Iterator[OwedResult]:
         """Iterate over the tracked deliveries of one execution."""
-        return (one for one in self.owed.values() if one.arguments.execution_id == execution_id)
+        return (
+            delivery for delivery in self.owed.values() if delivery.arguments.execution_id == execution_id
+        )

@@ -66,7 +66,11 @@ class _Asked:
 
     def missing(self) -> tuple[Address, ...]:
         """Return the operators that have not sent a signature."""
-        return tuple(one.address for one in self.table.operators if one.address not in self.tally.answered)
+        return tuple(
+            operator.address
+            for operator in self.table.operators
+            if operator.address not in self.tally.answered
+        )
 
     def attested(self, message: Attestation) -> Reason | None:
         """Add the signature to the tally. Return the rejection reason, or None."""
@@ -77,8 +81,8 @@ class _Asked:
             return Reason.WRONG_REFERENCE_TIMESTAMP
         if len(message.result) > slot.kind.max_result_bytes:
             return Reason.RESULT_TOO_LARGE
-        about = message_hash(slot, message.operator_set, message.inputs_hash, message.result)
-        digest = self.table.digest(about)
+        signed_hash = message_hash(slot, message.operator_set, message.inputs_hash, message.result)
+        digest = self.table.digest(signed_hash)
         try:
             signature = read_signature(self.table, message.signature)
         except PointError as error:
@@ -87,7 +91,7 @@ class _Asked:
         if outcome is TallyOutcome.NOT_A_MEMBER:
             return Reason.NOT_A_MEMBER
         if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
-            self.said[digest] = about, message.result
+            self.said[digest] = signed_hash, message.result
             self.refusals.pop(message.operator, None)
             self.news.set()
         return None
@@ -100,13 +104,13 @@ class _Asked:
     def standing(self) -> str:
         """Describe the share of stake that has signed, and the refusals, for use in an error message."""
         total = self.table.total_weights[0]
-        signed = max((self.tally.stake_of(one)[0] for one in self.said), default=0)
-        why = Counter(reason.code for reason in self.refusals.values())
-        told = ", ".join(f"{count} × {code}" for code, count in why.most_common())
+        signed = max((self.tally.stake_of(digest)[0] for digest in self.said), default=0)
+        refusal_counts = Counter(reason.code for reason in self.refusals.values())
+        refusal_summary = ", ".join(f"{count} × {code}" for code, count in refusal_counts.most_common())
         share = (
             f"{100 * signed / total:.0f} % of the stake signed the report to chain {self.request.chain_id}"
         )
-        return f"{share}. Refusals: {told}." if told else f"{share}."
+        return f"{share}. Refusals: {refusal_summary}." if refusal_summary else f"{share}."
 
 
 @dataclass(slots=True)
@@ -131,85 +135,90 @@ class ReportSignatures:
             await self._asked[slot].over.wait()
         if slot in self._made:
             return self._made[slot]
-        asked = self._asked[slot] = _Asked(request, table, Tally(table, threshold))
+        collection = self._asked[slot] = _Asked(request, table, Tally(table, threshold))
         try:
             async with asyncio.timeout(PATIENCE_S):
-                made = await self._collect(asked)
+                certified = await self._collect(collection)
         except TimeoutError as error:
-            raise ChainError(Reason.QUORUM_NOT_REACHED, asked.standing()) from error
+            raise ChainError(Reason.QUORUM_NOT_REACHED, collection.standing()) from error
         finally:
             del self._asked[slot]
-            asked.over.set()
-        self._made[slot] = made
-        return made
+            collection.over.set()
+        self._made[slot] = certified
+        return certified
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
         """Route an agent's response to the matching collection. Return the rejection reason, or None if accepted."""
         if isinstance(message, Observation):
             return Reason.UNKNOWN_MESSAGE
         slot = message.slot if isinstance(message, Refusal) else message.slot.observation_slot
-        asked = self._asked.get(slot)
-        if asked is None:
+        collection = self._asked.get(slot)
+        if collection is None:
             return Reason.LATE if slot in self._made else Reason.PHASE_NOT_OPEN
         if isinstance(message, Refusal):
-            asked.refused(message)
+            collection.refused(message)
             return None
-        return asked.attested(message)
+        return collection.attested(message)
 
-    async def _collect(self, asked: _Asked) -> CertifiedReport:
+    async def _collect(self, collection: _Asked) -> CertifiedReport:
         """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
-        clock, pauses, ask_at = asyncio.get_running_loop().time, 1, 0.0
+        clock, backoff_factor, next_request_at = asyncio.get_running_loop().time, 1, 0.0
         while True:
-            if clock() >= ask_at:
-                await self._ask(asked)
-                ask_at = clock() + pauses * self.pace().solicit_s
-                pauses = min(2 * pauses, RAREST)
-            if asked.tally.quorum() is not None and (made := await self._certify(asked)) is not None:
-                return made
-            await _until(asked.news, ask_at - clock())
+            if clock() >= next_request_at:
+                await self._ask(collection)
+                next_request_at = clock() + backoff_factor * self.pace().solicit_s
+                backoff_factor = min(2 * backoff_factor, RAREST)
+            if (
+                collection.tally.quorum() is not None
+                and (certified := await self._certify(collection)) is not None
+            ):
+                return certified
+            await _until(collection.news, next_request_at - clock())
 
-    async def _ask(self, asked: _Asked) -> None:
-        missing = asked.missing()
-        request = replace(asked.request, wanted=missing if asked.tally.answered else ())
+    async def _ask(self, collection: _Asked) -> None:
+        missing = collection.missing()
+        request = replace(collection.request, wanted=missing if collection.tally.answered else ())
         try:
             await self.bus.publish(str(subject_of(request)), encode(request))
         except BusError as error:
             log.info("operators were not asked for a report", reason=error.reason.code, detail=error.detail)
 
-    async def _certify(self, asked: _Asked) -> CertifiedReport | None:
+    async def _certify(self, collection: _Asked) -> CertifiedReport | None:
         """Aggregate and verify the signatures. If some are invalid, log and drop them and return None."""
         until = asyncio.get_running_loop().time() + LATE_S
         while (
-            set(asked.missing()) - asked.spoilers
+            set(collection.missing()) - collection.spoilers
             and (left_s := until - asyncio.get_running_loop().time()) > 0
         ):
-            await _until(asked.news, left_s)
-        digest = asked.tally.quorum()
+            await _until(collection.news, left_s)
+        digest = collection.tally.quorum()
         if digest is None:
             return None
-        about, report = asked.said[digest]
-        signed = asked.tally.signatures_of(digest)
-        signatures = without_spoilers(signed, asked.spoilers, asked.table, asked.tally.threshold)
-        made = await self.checks.certify(asked.table, about, signatures, self.backend)
-        if not isinstance(made, BadSignatures):
-            return CertifiedReport(report, made)
-        asked.spoilers.update(made.operators)
-        for who in made.operators:
-            asked.tally.drop(who, digest)
-            asked.refusals[who] = Reason.INVALID_SIGNATURE
-            log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(who), reason="invalid_signature")
-        if not made.operators:
+        signed_hash, report = collection.said[digest]
+        signed = collection.tally.signatures_of(digest)
+        signatures = without_spoilers(
+            signed, collection.spoilers, collection.table, collection.tally.threshold
+        )
+        certified = await self.checks.certify(collection.table, signed_hash, signatures, self.backend)
+        if not isinstance(certified, BadSignatures):
+            return CertifiedReport(report, certified)
+        collection.spoilers.update(certified.operators)
+        for operator in certified.operators:
+            collection.tally.drop(operator, digest)
+            collection.refusals[operator] = Reason.INVALID_SIGNATURE
+            log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(operator), reason="invalid_signature")
+        if not certified.operators:
             # The signers' public keys sum to zero. Only an additional signer can change that, so wait for one.
-            await _until(asked.news, self.pace().solicit_s)
+            await _until(collection.news, self.pace().solicit_s)
         return None
 
 
-async def _until(news: asyncio.Event, longest_s: float) -> None:
+async def _until(wakeup: asyncio.Event, timeout_s: float) -> None:
     """Wait until the event is set or the timeout expires, then clear the event."""
     try:
-        async with asyncio.timeout(max(0.0, longest_s)):
-            await news.wait()
+        async with asyncio.timeout(max(0.0, timeout_s)):
+            await wakeup.wait()
     except TimeoutError:
         return
     finally:
-        news.clear()
+        wakeup.clear()

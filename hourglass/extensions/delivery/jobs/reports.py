@@ -120,34 +120,32 @@ class ReportedDeliveries:
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
         terms = await self.remote.terms()
         if (terms.home_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
-            where = f"{terms.reports} of chain {terms.home_chain}"
-            detail = (
-                f"{self.remote.address} on chain {self.remote.chain_id} accepts reports only from {where}."
-            )
+            trusted_source = f"{terms.reports} of chain {terms.home_chain}"
+            detail = f"{self.remote.address} on chain {self.remote.chain_id} accepts reports only from {trusted_source}."
             raise ChainError(Reason.CONTRACT_MISSING, detail)
         timestamp = await self.remote.newest_table()
         try:
             table = await self.chain.operator_table(terms.operator_set, timestamp)
         except ChainError as error:
             if error.reason is Reason.TABLE_UNAVAILABLE:
-                here, there = self.chain.chain_id, self.remote.chain_id
-                lacks = f"Chain {here} does not have the operator table that chain {there} verifies against."
-                error.detail = f"{lacks} {error.detail}"
+                source_chain, destination_chain = self.chain.chain_id, self.remote.chain_id
+                summary = f"Chain {source_chain} does not have the operator table that chain {destination_chain} verifies against."
+                error.detail = f"{summary} {error.detail}"
             raise
         try:
-            told = await self.reports.report_of(self.remote.chain_id, arguments)
+            report = await self.reports.report_of(self.remote.chain_id, arguments)
         except RevertedError as error:
             # The consumer is not at fault, so the delivery must not be abandoned.
             raise ChainError(Reason.RESULT_NOT_FINAL, error.detail) from error
-        which = report_id(terms.operator_set, told)
+        identifier = report_id(terms.operator_set, report)
         if terms.limits is not None:
-            expires_at = next_expiry(told, (await self.chain.head()).timestamp)
+            expires_at = next_expiry(report, (await self.chain.head()).timestamp)
             if expires_at is None:
                 detail = f"The report's phase started at least {MAX_RESULT_AGE_S // 86_400} days ago."
                 raise ChainError(Reason.REPORT_EXPIRED, detail)
-            which = expiring_report_id(which, expires_at)
+            identifier = expiring_report_id(identifier, expires_at)
         request = ReportRequest(
-            report_slot(self.chain.chain_id, self.reports.address, which, timestamp),
+            report_slot(self.chain.chain_id, self.reports.address, identifier, timestamp),
             terms.operator_set,
             self.remote.chain_id,
             execution_id,
@@ -188,13 +186,13 @@ class ReportWork(DeliveryWork):
 
     def add(self, logged: Any) -> None:
         """Apply a new event, ignoring events about consumers on other chains."""
-        if (told := self._told(logged)) is not None:
-            super().add(told)
+        if (event := self._told(logged)) is not None:
+            super().add(event)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
         """Apply backfilled events. They do not show past cross-chain deliveries, which are checked before sending."""
-        told = tuple(one for one in map(self._told, earlier.events) if one is not None)
-        super().add_earlier(replace(earlier, events=told))
+        events = tuple(event for event in map(self._told, earlier.events) if event is not None)
+        super().add_earlier(replace(earlier, events=events))
 
     def _told(self, logged: Any) -> LoggedEvent | LoggedDeliveryEvent | None:
         """Convert a source-chain event for use by this job, or return None if it is irrelevant to this destination."""
@@ -202,43 +200,45 @@ class ReportWork(DeliveryWork):
             case LoggedEvent():
                 return logged
             case LoggedNaming() if logged.chain_id == self.chain_id:
-                where = logged.block, logged.block_hash, logged.log_index, logged.tx_hash
-                return LoggedDeliveryEvent(*where, logged.event)
+                position = logged.block, logged.block_hash, logged.log_index, logged.tx_hash
+                return LoggedDeliveryEvent(*position, logged.event)
             case _:
                 return None
 
-    def _took(self, one: OwedResult) -> None:
+    def _took(self, delivery: OwedResult) -> None:
         """Record a delivery. Destination-chain events are not followed, so recheck the delivery before treating it as
         final.
         """
-        super()._took(one)
-        self.delivered(one.arguments.execution_id)
-        if one.progress.looks >= SETTLED_LOOKS:
-            one.delivered = one.completed
+        super()._took(delivery)
+        self.delivered(delivery.arguments.execution_id)
+        if delivery.progress.looks >= SETTLED_LOOKS:
+            delivery.delivered = delivery.completed
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Record the new head block, which may give results enough confirmations."""
         self._newest = head.block.number
         super().on_block(head)
 
-    def ready_at(self, one: OwedResult) -> float:
+    def ready_at(self, delivery: OwedResult) -> float:
         """Start the leader rotation only after the result has the confirmations that the workflow's creator requires."""
-        consumer = self.owed.consumer_of(*one.place)
-        wanted = 0 if consumer is None else consumer.confirmations or 0
-        final = self._finalized if wanted == UNTIL_FINALIZED else self._newest - wanted
-        if final < one.completed:
-            if wanted == UNTIL_FINALIZED:
+        consumer = self.owed.consumer_of(*delivery.place)
+        confirmations = 0 if consumer is None else consumer.confirmations or 0
+        final = self._finalized if confirmations == UNTIL_FINALIZED else self._newest - confirmations
+        if final < delivery.completed:
+            if confirmations == UNTIL_FINALIZED:
                 self._needs_finality.set()
-            one.progress.since = self.now
+            delivery.progress.since = self.now
             return float("inf")
-        return super().ready_at(one)
+        return super().ready_at(delivery)
 
-    def named(self, one: OwedResult) -> dict[str, object]:
+    def named(self, delivery: OwedResult) -> dict[str, object]:
         """Return the log fields that identify the delivery, including the destination chain."""
-        return {**super().named(one), "chain": self.chain_id}
+        return {**super().named(delivery), "chain": self.chain_id}
 
     @property
     def longest_wait_s(self) -> float:
         """The number of seconds that the oldest pending delivery has waited, or 0 if none is pending."""
-        since = (one.progress.since for one in self.owed.open() if one.progress.state in WAITING)
+        since = (
+            delivery.progress.since for delivery in self.owed.open() if delivery.progress.state in WAITING
+        )
         return max(0.0, self.now - min(since, default=self.now))

@@ -94,11 +94,11 @@ class StreamFeedWork(Work[TrackedFeed]):
             return
         now = self.now
         # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
-        one = self.feeds[key] = self.feeds.pop(key, TrackedFeed(key, value, now, Progress(now, FEED)))
-        one.value, one.certified_at = value, now
-        if not one.is_due and (one.needs_value or now >= one.read_at + READ_EVERY_S):
-            one.is_due, one.progress.since = True, now
-        if one.is_due:
+        tracked = self.feeds[key] = self.feeds.pop(key, TrackedFeed(key, value, now, Progress(now, FEED)))
+        tracked.value, tracked.certified_at = value, now
+        if not tracked.is_due and (tracked.needs_value or now >= tracked.read_at + READ_EVERY_S):
+            tracked.is_due, tracked.progress.since = True, now
+        if tracked.is_due:
             self.news.set()
 
     def add(self, logged: Any) -> None:
@@ -106,10 +106,10 @@ class StreamFeedWork(Work[TrackedFeed]):
         changed.
         """
         if isinstance(logged, LoggedDeliveryEvent | LoggedNaming) and isinstance(logged.event, ConsumerSet):
-            for key, one in self.feeds.items():
+            for key, tracked in self.feeds.items():
                 if key[:2] == (logged.event.workflow_id, logged.event.phase_index):
-                    one.read_at = float("-inf")
-                    one.progress.begin_again(self.now)
+                    tracked.read_at = float("-inf")
+                    tracked.progress.begin_again(self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Ignore new blocks. Only a new stream value can make an update due."""
@@ -118,49 +118,51 @@ class StreamFeedWork(Work[TrackedFeed]):
         """Return the feeds that may need their stream's latest value."""
         fresh = self.now - FRESH_S
         return (
-            one
-            for one in self.feeds.values()
-            if one.progress.is_under_way or (one.is_due and one.certified_at > fresh)
+            tracked
+            for tracked in self.feeds.values()
+            if tracked.progress.is_under_way or (tracked.is_due and tracked.certified_at > fresh)
         )
 
-    def ready_at(self, one: TrackedFeed) -> float:
+    def ready_at(self, tracked: TrackedFeed) -> float:
         """Return the time at which this node may update the feed, following the workflow's leader rotation."""
-        return self.turns.begins_at(one.progress, ExecutionId(one.key[0]), one.key[1])
+        return self.turns.begins_at(tracked.progress, ExecutionId(tracked.key[0]), tracked.key[1])
 
-    async def do(self, one: TrackedFeed) -> None:
+    async def do(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before = one.known
-        declined = await self._read(one)
+        before = tracked.known
+        declined = await self._read(tracked)
         # If the feed has changed, another aggregator is active. Leave the update to it unless this node is the leader.
-        is_ours = one.known == before or not self.turns.before(ExecutionId(one.key[0]), one.key[1])
-        if one.named is not None and one.needs_value and is_ours and not self.stopping.is_set():
-            await self._update(one, one.named)
-        one.is_due = False
-        if declined and declined != one.progress.error:
-            log.warning("a feed is not updated", detail=declined, **self.named(one))
-        one.progress.begin_again(self.now)
+        should_update = tracked.known == before or not self.turns.before(
+            ExecutionId(tracked.key[0]), tracked.key[1]
+        )
+        if tracked.named is not None and tracked.needs_value and should_update and not self.stopping.is_set():
+            await self._update(tracked, tracked.named)
+        tracked.is_due = False
+        if declined and declined != tracked.progress.error:
+            log.warning("a feed is not updated", detail=declined, **self.named(tracked))
+        tracked.progress.begin_again(self.now)
         if declined:
-            one.progress.end(WorkState.DECLINED, declined)
+            tracked.progress.end(WorkState.DECLINED, declined)
 
-    async def _read(self, one: TrackedFeed) -> str:
+    async def _read(self, tracked: TrackedFeed) -> str:
         """Refresh the feed's on-chain state. Return the reason why this node will not update the feed, or an empty
         string.
         """
-        workflow_id, phase_index, payload_hash = one.key
-        one.named, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
-        if one.named is not None and one.value.creator not in self.creators:
-            declined = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {one.value.creator}."
-        elif one.named is not None:
-            found = await read_feed(self.chain, one.named.account)
+        workflow_id, phase_index, payload_hash = tracked.key
+        tracked.named, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
+        if tracked.named is not None and tracked.value.creator not in self.creators:
+            declined = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}."
+        elif tracked.named is not None:
+            found = await read_feed(self.chain, tracked.named.account)
             if found.payload_hash == payload_hash:
                 known = found.latest
             else:
                 declined = "The feed accepts only values from executions with a different payload."
-        one.known, one.read_at = known, self.now
+        tracked.known, tracked.read_at = known, self.now
         return declined
 
-    async def _update(self, one: TrackedFeed, feed: Consumer) -> None:
-        proof, certificate_gas = one.value.proof, one.value.certificate_gas
+    async def _update(self, tracked: TrackedFeed, feed: Consumer) -> None:
+        proof, certificate_gas = tracked.value.proof, tracked.value.certificate_gas
         call = updating(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
@@ -172,15 +174,15 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
         receipt = await self.send(call)
-        one.known = answer_in(proof.signed)
-        log.info("updated a feed", gas_used=receipt.gas_used, **self.named(one))
+        tracked.known = answer_in(proof.signed)
+        log.info("updated a feed", gas_used=receipt.gas_used, **self.named(tracked))
 
-    def named(self, one: TrackedFeed) -> dict[str, object]:
+    def named(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""
-        feed = None if one.named is None else str(one.named.account)
+        feed = None if tracked.named is None else str(tracked.named.account)
         return {
-            "execution": one.value.execution_id.hex(),
-            "phase": one.key[1],
+            "execution": tracked.value.execution_id.hex(),
+            "phase": tracked.key[1],
             "chain": self.chain.chain_id,
             "feed": feed,
         }
@@ -191,21 +193,21 @@ class StreamFeedWork(Work[TrackedFeed]):
         """Return JSON-serializable status records of the feeds whose latest value came from this execution."""
         return [
             {
-                "phase": one.key[1],
+                "phase": tracked.key[1],
                 "chain_id": self.chain.chain_id,
-                "feed": str(one.named.account),
-                "state": one.state,
-                "error": one.progress.error,
+                "feed": str(tracked.named.account),
+                "state": tracked.state,
+                "error": tracked.progress.error,
             }
-            for one in self.feeds.values()
-            if one.named is not None and one.value.execution_id == execution_id
+            for tracked in self.feeds.values()
+            if tracked.named is not None and tracked.value.execution_id == execution_id
         ]
 
     def states(self) -> Counter[str]:
         """Count the feeds of running streams by state."""
         running = (
-            one
-            for one in self.feeds.values()
-            if self.now <= one.certified_at + one.value.interval_s + FRESH_S
+            tracked
+            for tracked in self.feeds.values()
+            if self.now <= tracked.certified_at + tracked.value.interval_s + FRESH_S
         )
-        return Counter(one.state for one in running if one.named is not None)
+        return Counter(tracked.state for tracked in running if tracked.named is not None)
