@@ -19,10 +19,10 @@ ADDRESS = "{address:0x[0-9a-fA-F]{40}}"
 
 @dataclass(frozen=True, slots=True)
 class SchedulePages:
-    """Loads the values of the schedule pages."""
+    """Defines the console's schedule pages and loads their template data."""
 
     starts: StartWork | None
-    """None if the node serves no schedules."""
+    """The job that starts scheduled executions, or None if the node serves no schedules."""
 
     def pages(self) -> list[ConsolePage]:
         """Return the pages. The navigation links to the list only if schedules are served."""

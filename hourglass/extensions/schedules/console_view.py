@@ -1,4 +1,4 @@
-"""Schedules as pages show them. Pure."""
+"""View models for the console's schedule pages. This module does no I/O."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -24,14 +24,14 @@ SHOWN_RUNS = 12
 
 @dataclass(frozen=True, slots=True)
 class SchedulePage:
-    """One schedule."""
+    """The data that the console displays for one schedule."""
 
     stands: Overview
     state: str
     standing: ScheduleStatus
-    """The sentence that `hourglass why` gives, and what to do."""
+    """The status sentence and advice, as printed by `hourglass why`."""
     runs: tuple[tuple[str, ShownState], ...]
-    """Its latest executions, oldest first."""
+    """The ID and display state of the schedule's latest executions, oldest first."""
 
     @property
     def deposit(self) -> str:
@@ -47,20 +47,24 @@ class SchedulePage:
 def schedule_page(
     one: Scheduled, executions: Sequence[ExecutionState], now: ChainTime, before: LeftOut | None = None
 ) -> SchedulePage:
-    """`executions`: those that it has started. `before`: its latest occurrence, if that was left out."""
+    """Build the view model of a schedule.
+
+    `executions` are the executions that the schedule has started. `before` is its latest occurrence, if that was
+    skipped or missed.
+    """
     found = standing(one.stands, now, one.due, one.error, before)
     if one.stands.is_paused:
         state = "paused"
     elif not is_active(one.stands):
         state = "ended"
     else:
-        state = "runs" if found.cause is None else "needs a look"
+        state = "runs" if found.cause is None else "needs attention"
     runs = tuple(("0x" + run.execution_id.hex(), EXECUTIONS[run.status]) for run in executions[-SHOWN_RUNS:])
     return SchedulePage(one.stands, state, found, runs)
 
 
 def with_names(one: Scheduled, known: Iterable[WorkflowDefinition]) -> Scheduled:
-    """If it waits for another workflow's results: with the names of workflow and phase, if they are known."""
+    """If the schedule is triggered by another workflow's results, add the workflow and phase names found in `known`."""
     awaits = one.stands.awaits
     if awaits is None or not is_result(awaits.topics):
         return one

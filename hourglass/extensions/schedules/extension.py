@@ -18,11 +18,11 @@ from hourglass.extensions.schedules.sponsorship import cause_of_start
 
 
 class SchedulesExtension(Extension):
-    """Serves schedules. Without a contract it runs no jobs and its metrics are zero.
+    """Aggregator extension for schedules. Without a `Schedules` contract, it runs no jobs and its metrics are zero.
 
     Args:
         schedules: The client of the schedule contracts.
-        creations: The events of new schedules. Following them saves polling the contract's lists.
+        creations: Tracks schedule creation events, which avoids polling the contract's lists.
     """
 
     def __init__(self, schedules: Schedules | None, creations: EventContract | None, core: Core) -> None:
@@ -35,15 +35,15 @@ class SchedulesExtension(Extension):
         return () if self._starts is None else (self._starts.payments, self._starts)
 
     def contracts(self) -> Sequence[EventContract]:
-        """Follow the creation of schedules."""
+        """Return the contract whose schedule creation events the aggregator follows."""
         return () if self._creations is None else (self._creations,)
 
     def call_names(self) -> Mapping[type[Call], str]:
-        """Label scheduled starts."""
+        """Return the label of transactions that start scheduled executions."""
         return {StartOccurrence: "start"}
 
     async def cause_of(self, call: Call) -> Cause | None:
-        """Classify a scheduled start."""
+        """Return the sponsor category of a scheduled start, or None for any other call."""
         if self._starts is None:
             return None
         return await cause_of_start(self._authorization, self._starts.known, call)

@@ -9,12 +9,12 @@ from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.extensions.schedules.jobs.starts import StartWork
 
 MAX_MEASURED = 100
-"""Schedules of which a metric tells: anybody can make any number."""
+"""Maximum number of schedules with their own time series, because anyone can create any number of schedules."""
 
 DUE = define_metric(
     "schedules_due",
     GAUGE,
-    "Due executions of schedules, by state. Failing ones could not be started.",
+    "Number of due scheduled executions, by state. The state `failing` means that the start failed.",
     "state",
 )
 DRY = define_metric(
@@ -29,7 +29,7 @@ METRICS = (DUE, DRY, STARTED)
 
 
 def schedule_families(work: StartWork | None) -> Iterator[Family]:
-    """Metrics, all zero where no schedule is served."""
+    """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
     pending = [] if work is None else [one for one in work.starts.all() if not one.is_started]
     stuck = [one for one in pending if one.progress.error]
     yield DUE.counted({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})

@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import Address
 async def cause_of_start(
     authorization: Authorization, find_schedule: Callable[[Address], Overview | None], call: Call
 ) -> Cause | None:
-    """Classify a scheduled start, or return None for any other call."""
+    """Return the sponsor category of a scheduled start, or None for any other call."""
     if not isinstance(call, StartOccurrence):
         return None
     schedule = find_schedule(call.to)

@@ -1,1 +1,1 @@
-"""Clients of the contract `Schedules` and of the schedules that it creates."""
+"""Clients for the `Schedules` factory contract and the schedule contracts that it creates."""

@@ -1,4 +1,4 @@
-"""Calls of `Schedules` and of schedules, ready to be sent."""
+"""Encodes calls to the `Schedules` factory and to individual schedule contracts."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ def creation(
     now: int,
     deposit_wei: int,
 ) -> CallContract:
-    """Create a schedule with fixed times. `now`: an interval counts from here, unless the schedule sets `first_at`."""
+    """Build the call that creates a time-based schedule. An interval starts at `now` unless `first_at` is set."""
     terms = (
         str(creator),
         workflow,
@@ -40,7 +40,7 @@ def creation(
 
 
 def schedule_of(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedule]:
-    """The workflow's creator and name, and the times of a schedule, from the contract's `Terms`."""
+    """Decode the contract's `Terms` struct into the workflow's creator, the workflow's name and a `Schedule`."""
     creator, name, payload, first_at, ends_at, interval_s, catch_up_s, overlap, masks = terms
     cron = None if interval_s else Cron(*masks)
     when = f"{interval_s}s" if cron is None else str(cron)
@@ -57,7 +57,7 @@ def creation_for_events(
     limits: Limits,
     deposit_wei: int,
 ) -> CallContract:
-    """Create a schedule that executes a workflow for each such event."""
+    """Build the call that creates an event schedule, which starts the workflow for each matching event."""
     terms, factory = (str(creator), workflow, str(event.emitter), event.topics), load_contract("Schedules")
     at_least = event.at_least if isinstance(event, LargeEvent) else 0
     if at_least:
@@ -68,7 +68,7 @@ def creation_for_events(
 
 
 def start(occurrence: Occurrence) -> bytes:
-    """Calldata for the occurrence's schedule."""
+    """Encode the `start` call for an occurrence of a time-based or event schedule."""
     event = occurrence.event
     if event is None:
         return load_contract("TimedSchedule").call("start")
@@ -77,10 +77,10 @@ def start(occurrence: Occurrence) -> bytes:
 
 
 def restart(execution_id: ExecutionId) -> bytes:
-    """Calldata for a schedule for events: start another execution after one that ended without a result."""
+    """Encode the `EventSchedule.restart` call, which starts a new execution after one that ended without a result."""
     return load_contract("EventSchedule").call("restart", execution_id)
 
 
 def replacement(execution_id: ExecutionId) -> bytes:
-    """Calldata for a schedule for events: cancel this running execution and start another for its event."""
+    """Encode the `EventSchedule.replace` call, which cancels a running execution and starts a new one for its event."""
     return load_contract("EventSchedule").call("replace", execution_id)

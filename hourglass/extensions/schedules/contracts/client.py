@@ -1,4 +1,4 @@
-"""The contract `Schedules` on the real chain, and the schedules that it has created."""
+"""JSON-RPC client for the `Schedules` factory contract and the schedules that it has created."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -53,9 +53,9 @@ U = TypeVar("U")
 log = Logger()
 
 SPARE_PERCENT = 130
-"""Margin on the gas of the first simulation, since the payment adds some, and on the latest base fee."""
+"""Headroom, in percent, for the estimated gas (the reimbursement uses extra gas) and for the latest base fee."""
 TABLES_LOOK_S = 60.0
-"""Between looks at whether the stake tables of a workflow that is started again and again are still valid."""
+"""Minimum interval between checks that a scheduled workflow's operator tables are still valid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,26 +72,26 @@ class ScheduleView:
     balance_wei: int
     spent_today_wei: int
     next_at: int | None
-    """The earliest occurrence that has not been started; it may be past. None: none is left."""
+    """The time of the earliest occurrence not yet started, which may be in the past. None if no occurrence remains."""
     upcoming: tuple[int, ...]
 
 
 @dataclass(slots=True)
 class EvmSchedules(LoggedSchedules):
-    """A `port.Schedules`, and the calls for schedules' owners."""
+    """Implements `port.Schedules` for a deployed contract, and builds the calls that schedule owners send."""
 
     chain: EvmChain
     address: Address
     _lists: ContractLists = field(init=False)
     _listed: dict[bool, ScheduleList] = field(init=False)
-    """The lists, by whether they are for events."""
+    """The known schedules: event schedules under the key True, time-based schedules under False."""
     _least: BoundedCache[Address, int | None] = field(
         default_factory=lambda: BoundedCache(MOST_KEPT), init=False
     )
     _certifiable_until: BoundedCache[tuple[Address, str], float] = field(
         default_factory=lambda: BoundedCache(MOST_KEPT), init=False
     )
-    """Workflows whose stake tables were valid at the latest look, by loop time."""
+    """For each workflow, the event loop time until which its operator tables are assumed to be valid."""
 
     def __post_init__(self) -> None:
         self._lists = ContractLists(self.chain, self.address)
@@ -102,22 +102,24 @@ class EvmSchedules(LoggedSchedules):
 
     @property
     def creations(self) -> ScheduleCreations:
-        """Follow this with the chain's events, and the lists are read only when they change."""
+        """The tracker of new schedules. If the caller feeds it chain events, the lists are re-read only when they
+        change.
+        """
         return self._lists.creations
 
-    # ── What is due ───────────────────────────────────────────────────────────────────────────────────
+    # ── Due occurrences ───────────────────────────────────────────────────────────────────────────────
 
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
-        """See `Schedules.served`."""
+        """Return the event schedules or the time-based schedules to serve, highest priority first."""
         found = await self._listed[for_events].look()
         if not for_events:
             return found
-        # The rest are not watched.
+        # Only the first MAX_WATCHED schedules are watched, so the others do not need their minimum event value.
         watched = [await self._with_least(one) for one in found[:MAX_WATCHED]]
         return *watched, *found[MAX_WATCHED:]
 
     async def at_least(self, schedule: Address) -> int | None:
-        """See `EventSchedule.at_least`. It never changes."""
+        """Return an event schedule's immutable minimum event value, or None for a first-release schedule."""
         if schedule not in self._least:
             try:
                 (self._least[schedule],) = await self.chain.view(
@@ -133,7 +135,7 @@ class EvmSchedules(LoggedSchedules):
         return replace(one, awaits=replace(one.awaits, at_least=await self.at_least(one.schedule)))
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
-        """See `Schedules.prepare`. Nothing is started whose results could not be certified."""
+        """Simulate the start of an occurrence. Reject it if a disabled operator table would prevent certification."""
         found = await LoggedSchedules.prepare(self, occurrence, sender)
         if isinstance(found, StartOccurrence):
             try:
@@ -145,7 +147,7 @@ class EvmSchedules(LoggedSchedules):
         return found
 
     async def _check_tables(self, occurrence: Occurrence) -> None:
-        """Raises ChainError(TABLE_DISABLED)."""
+        """Raise `ChainError(TABLE_DISABLED)` if an operator table of the scheduled workflow is disabled."""
         started = self._listed[occurrence.event is not None].workflow_of(occurrence.schedule)
         now = asyncio.get_running_loop().time()
         if started is None or now < self._certifiable_until.get(started, now):
@@ -158,7 +160,7 @@ class EvmSchedules(LoggedSchedules):
     async def simulated(
         self, sender: Address, schedule: Address, data: bytes
     ) -> StartOccurrence | NotStarted:
-        """The call to send, or why it would fail."""
+        """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it fails."""
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = await self.chain.fees()
@@ -166,20 +168,24 @@ class EvmSchedules(LoggedSchedules):
             if dear is not None:
                 return dear
             gas = int(await self.chain.rpc.request("eth_estimateGas", transaction, "latest"), 16)
-            # Without a gas price the schedule would pay nothing.
+            # Simulate with a gas price, because at a price of zero the schedule would owe no reimbursement.
             price = fees.base_fee_wei * SPARE_PERCENT // 100 + fees.priority_fee_wei
             priced = {"gas": hex(gas * SPARE_PERCENT // 100), "gasPrice": hex(price)}
             await self.chain.rpc.request("eth_call", transaction | priced, "latest")
         except RpcRefusedError as error:
             if not error.is_revert:
-                detail = f"{masked(self.chain.rpc.url)} on a schedule's start: {error}"
+                detail = (
+                    f"{masked(self.chain.rpc.url)} rejected the simulation of a schedule's start: {error}"
+                )
                 raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
             return not_started(error.data)
         return StartOccurrence(schedule, data)
 
     async def refused_at(self, which: Address, moment: int, sender: Address) -> str | None:
-        """Why a schedule with fixed times could start nothing at that moment; empty: it could. None: the endpoint
-        can't tell."""
+        """Simulate a time-based schedule's start at a past timestamp, and return the reason why it failed.
+
+        Returns an empty string if the start would have succeeded, and None if the RPC endpoint cannot simulate it.
+        """
         first, last = await self.chain.start_block(), (await self.chain.head()).number
         while first < last:
             middle = BlockNumber((first + last + 1) // 2)
@@ -199,15 +205,15 @@ class EvmSchedules(LoggedSchedules):
         return "" if dear is None else dear.detail
 
     async def overview(self) -> tuple[Overview, ...]:
-        """The state of schedules with fixed times, the oldest first."""
+        """Return the state of all time-based schedules, oldest first."""
         return await self._stand_all(await self._all_timed(), for_events=False)
 
     async def event_overview(self) -> tuple[Overview, ...]:
-        """The state of schedules for events, also of those without funds."""
+        """Return the state of the event schedules, including those without funds."""
         return await self._stand_all(await self._lists.all_for_events(), for_events=True)
 
     async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
-        """See `Schedules.stand`."""
+        """Read the current state of the given schedules, including the due occurrence of time-based schedules."""
         found = await self._stand_all(which, for_events)
         if for_events:
             return found
@@ -217,7 +223,7 @@ class EvmSchedules(LoggedSchedules):
         return tuple(replace(one, due_at=due.get(one.schedule)) for one in found)
 
     async def _due_if_known(self, schedule: Address) -> int | None:
-        """None also for terms that exceed the endpoint's gas limit."""
+        """Return the due occurrence, or None if nothing is due or reading it exceeds the endpoint's gas limit."""
         try:
             return await self.due_at(schedule)
         except ChainError as error:
@@ -229,7 +235,7 @@ class EvmSchedules(LoggedSchedules):
         return tuple(await _in_pages(partial(self._stand, for_events=for_events), which))
 
     async def _stand(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
-        """Raises ChainError if they are too many for the endpoint, or if one of them can't be understood."""
+        """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not which:
             return ()
         now, fees = (await self.chain.head()).timestamp, await self.chain.fees()
@@ -239,10 +245,12 @@ class EvmSchedules(LoggedSchedules):
         try:
             return tuple(convert(one, now, gas_price) for one in found)
         except NOT_UNDERSTOOD as error:
-            raise ChainError(Reason.CONTRACT_MISSING, f"A schedule has strange terms: {error}") from error
+            raise ChainError(
+                Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
+            ) from error
 
     async def named(self, one: Overview) -> Overview:
-        """Adds the names of the workflow and phase whose results the schedule waits for."""
+        """Add the names of the workflow and phase whose results trigger the schedule."""
         if one.awaits is None:
             return one
         return replace(one, starts=await described(self.chain, one.awaits.emitter, one.awaits.topics))
@@ -253,7 +261,7 @@ class EvmSchedules(LoggedSchedules):
         return Address.parse(owner)
 
     async def one(self, which: Address) -> Overview:
-        """The state of this schedule. Raises ConfigError(UNKNOWN_NAME) if there is none at the address."""
+        """Return one schedule's state. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule."""
         if await self.owner_of(which) == which:
             raise ConfigError(
                 Reason.UNKNOWN_NAME, f"{which} is not a schedule of {self.chain.state_machine}."
@@ -268,17 +276,17 @@ class EvmSchedules(LoggedSchedules):
         return await self._with_least(found[0]) if for_events else found[0]
 
     async def due_at(self, which: Address) -> int | None:
-        """The due occurrence of this schedule with fixed times; None: nothing is due."""
+        """Return the timestamp of a time-based schedule's due occurrence, or None if nothing is due."""
         (found,) = await self._ask(which, "due")
         return found or None
 
     async def runs(self, schedule: Address, since: BlockNumber | None = None) -> tuple[Run, ...]:
-        """The outcome of its occurrences from this block on, or of all, the oldest first."""
+        """Return the outcomes of a schedule's occurrences from block `since` on (default: all), oldest first."""
         first = await self.chain.start_block() if since is None else since
         return await LoggedSchedules.runs(self, schedule, first)
 
     async def latest_runs(self, schedule: Address, count: int) -> tuple[Run, ...]:
-        """The outcome of this many of its latest occurrences, the oldest first. It reads the newest blocks first."""
+        """Return the outcomes of a schedule's last `count` occurrences, oldest first. Scans backwards from the head."""
         read = partial(self.chain.logs_matching, schedule, (None,))
         first, last = await self.chain.start_block(), (await self.chain.head()).number
         found: tuple[Run, ...] = ()
@@ -289,7 +297,7 @@ class EvmSchedules(LoggedSchedules):
         return found[-count:]
 
     async def _is_creation(self, first: ChainLog) -> bool:
-        """Is this event of a schedule its first? It tells its limits at its creation, and when they change."""
+        """Return True if this is the `LimitsSet` log from the schedule's creation, so that no earlier log exists."""
         if first.topics[0] != _timed().topic("LimitsSet"):
             return False
         created = _factory().topic("ScheduleCreated")
@@ -299,13 +307,15 @@ class EvmSchedules(LoggedSchedules):
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     async def limits(self, schedule: Address) -> Limits:
-        """The spending limits of a schedule of either kind."""
+        """Return the spending limits of a time-based or event schedule."""
         found, _ = await self._ask(schedule, "standing")
         return Limits(*found)
 
     async def view(self, schedule: Address, upcoming: int = 1) -> ScheduleView:
-        """The schedule's state, with this many future occurrences. Raises ChainError(CONTRACT_MISSING) if there is
-        none at the address."""
+        """Return a time-based schedule's state, including its next `upcoming` occurrences.
+
+        Raises `ChainError(CONTRACT_MISSING)` if the address is not a schedule.
+        """
         (terms,) = await self._ask(schedule, "terms")
         per_day, max_gas_price, runs = await self._ask(schedule, "limits")
         spending = await self._ask(schedule, "spending")
@@ -335,27 +345,27 @@ class EvmSchedules(LoggedSchedules):
         limits: Limits,
         deposit_wei: int,
     ) -> CallContract:
-        """Create a schedule that executes a workflow for each such event."""
+        """Build the call that creates an event schedule, which starts the workflow for each matching event."""
         return creation_for_events(self.address, creator, workflow, event, limits, deposit_wei)
 
-    # ── What owners send ──────────────────────────────────────────────────────────────────────────────
+    # ── Calls sent by schedule owners ─────────────────────────────────────────────────────────────────
 
     def create(
         self, creator: Address, workflow: str, schedule: Schedule, limits: Limits, now: int, deposit_wei: int
     ) -> CallContract:
-        """Create a schedule. `now`: an interval counts from here, unless the schedule sets `first_at`."""
+        """Build the call that creates a time-based schedule. An interval starts at `now` unless `first_at` is set."""
         return creation(self.address, creator, workflow, schedule, limits, now, deposit_wei)
 
     async def created_in(self, tx_hash: TxHash) -> Address:
-        """The schedule that this mined transaction has created, by its own events."""
+        """Return the address of the schedule that a mined transaction created, read from its logs."""
         topic = _factory().topic("ScheduleCreated")
         for one in await self.chain.logs_of(tx_hash):
             if one.emitter == self.address and one.topics[0] == topic:
                 return Address(one.topics[1][-ADDRESS_BYTES:])
-        raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} has created no schedule.")
+        raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} did not create a schedule.")
 
     async def newest_of(self, owner: Address, for_events: bool = False) -> Address:
-        """The newest schedule of this account: with fixed times, or for events."""
+        """Return the account's most recently created time-based schedule, or event schedule if `for_events` is set."""
         created = _factory().topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
         read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
         async for _, logs in in_ranges(read, await self.chain.start_block(), head.number, newest_first=True):
@@ -367,11 +377,11 @@ class EvmSchedules(LoggedSchedules):
 
     @staticmethod
     def owners_call(schedule: Address, function: str, *arguments: Any) -> CallContract:
-        """One of the functions that only its owner may call."""
+        """Build a call to one of a schedule's owner-only functions."""
         return CallContract(schedule, _timed().call(function, *arguments))
 
     async def _all_timed(self) -> list[Address]:
-        """Every schedule with fixed times, the oldest first. They are numbered from 1."""
+        """Return all time-based schedules, oldest first. The contract numbers them from 1."""
 
         async def listed(numbers: Sequence[int]) -> list[Address]:
             (found,) = await self._read("list", numbers[0], len(numbers))
@@ -393,9 +403,9 @@ class EvmSchedules(LoggedSchedules):
 
 
 async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules | None:
-    """The contract named in the settings; None without one.
+    """Return a client for the contract at `chain.schedules`, or None if that setting is absent.
 
-    Raises ChainError(CONTRACT_MISSING) if there is no contract at the address, or it serves another state machine.
+    Raises `ChainError(CONTRACT_MISSING)` if the address has no contract or belongs to another state machine.
     """
     if config.schedules is None:
         return None
@@ -403,13 +413,16 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
 
 
 async def _in_pages(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
-    """Reads a page at a time."""
+    """Call `read` on one page of items at a time and concatenate the results."""
     pages = [await _readable(read, which[first : first + PAGE]) for first in range(0, len(which), PAGE)]
     return [one for page in pages for one in page]
 
 
 async def _readable(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
-    """Anybody may create a schedule whose terms exceed an endpoint's gas limit: only that one is left out."""
+    """Call `read`, bisecting the batch on failure so that only unreadable schedules are skipped.
+
+    Anyone can create a schedule whose terms take more gas to read than the RPC endpoint allows.
+    """
     try:
         return list(await read(which))
     except ChainError as error:

@@ -1,4 +1,4 @@
-"""Caches the lists of `Schedules` until the contract logs a new schedule."""
+"""Caches the schedule lists of the `Schedules` contract until the contract logs a new schedule."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -12,16 +12,17 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
 CACHED_S = 300.0
-"""A list is read this often in any case, since an endpoint may omit a log."""
+"""Maximum cache lifetime. Lists are re-read at least this often, because an RPC endpoint may omit a log."""
 UNSETTLED_S = 60.0
-"""Nothing is cached for this long after a log: the endpoint that answers the next call may not have its block yet."""
+"""Time after a log during which nothing is cached, because the next request may go to an endpoint that lags."""
 
 
 @dataclass(slots=True)
 class ScheduleCreations:
-    """An `EventContract` without events of its own. Its logs come in the same request as the state machine's.
+    """Caches the schedule lists, and invalidates the cache when the factory contract emits a log.
 
-    It caches nothing until it is followed.
+    This class implements `EventContract` so that its logs are fetched in the same request as the state machine's, but
+    it returns no events. Nothing is cached until it has processed a block.
     """
 
     chain: "EvmChain"
@@ -29,7 +30,7 @@ class ScheduleCreations:
     _is_followed: bool = False
     _unsettled_until: float = 0.0
     _lists: dict[bool, tuple[float, Sequence[Address]]] = field(default_factory=dict)
-    """Each list with its expiry, by whether it has the schedules for events."""
+    """Each list's expiry time and contents: event schedules under the key True, time-based schedules under False."""
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[()]:
         """Check these blocks for new schedules. Raises ChainError."""
@@ -40,12 +41,12 @@ class ScheduleCreations:
         return self._note(await self.chain.other_events_of(self.address, block, tuple))
 
     def cached(self, for_events: bool) -> Sequence[Address] | None:
-        """Return the list if no schedule can have been added to it."""
+        """Return the cached list, or None if it has expired or was invalidated."""
         expiry, schedules = self._lists.get(for_events, (0.0, ()))
         return schedules if loop_time() < expiry else None
 
     def cache(self, for_events: bool, schedules: Sequence[Address]) -> Sequence[Address]:
-        """Keep and return a complete list that was just read."""
+        """Cache a complete list that was just read, if caching is currently safe, and return the list."""
         now = loop_time()
         if self._is_followed and now >= self._unsettled_until:
             self._lists[for_events] = now + CACHED_S, schedules

@@ -10,19 +10,21 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 from hourglass.workflow.starting_event import LOGGED_TOPICS, is_result, origin_topics
 
 MOST_PAGES = 100
-"""Ranges of blocks that are searched for a name: at least the latest million blocks, and mostly all."""
+"""Maximum number of block ranges searched for a workflow name. They span at least the last million blocks."""
 
 
 def in_words(emitter: Address, topics: tuple[bytes | None, ...], name: str = "") -> str:
-    """The event that a schedule waits for, in words. `name`: of the workflow and its phase, if known."""
+    """Describe the event that triggers a schedule. `name` is the upstream workflow and phase, if known."""
     if not is_result(topics):
         return f"event of {emitter}"
     return f"result of {name or f'a workflow of {_creator(topics)}'}"
 
 
 async def described(chain: Chain, emitter: Address, topics: tuple[bytes | None, ...]) -> str:
-    """The same with the names, looked up among all that the creator has registered, the latest first. Raises
-    ChainError."""
+    """Describe the event that triggers a schedule, looking up the upstream workflow and phase names on chain.
+
+    Searches the creator's workflow registrations, latest first. Raises `ChainError`.
+    """
     if not is_result(topics):
         return in_words(emitter, topics)
     creator = _creator(topics)

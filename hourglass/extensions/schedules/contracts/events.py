@@ -1,4 +1,4 @@
-"""Finds the events that schedules wait for, and the executions that were started for them, on any chain."""
+"""Finds the events that trigger event schedules, and the executions that were started for those events."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
@@ -30,50 +30,50 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Exe
 from hourglass.workflow.starting_event import LOGGED_TOPICS, MAX_EVENT_AGE_S, StartingEvent, is_result
 
 MAX_RESULTS = 10_000
-"""Results whose workflow and phase are remembered."""
+"""Size of the cache that maps result events to their workflow and phase."""
 MANY = 200
-"""Events of one schedule after which a read ends."""
+"""A scan for one schedule stops once it has found this many events."""
 FIRST_BLOCKS = 64
-"""Read at once before it is known how many events they have."""
+"""Initial number of blocks per log request. The range then adapts to the number of events found."""
 MINING_MARGIN_S = 1_800
-"""Time that a start may spend in the mempool."""
+"""Time allowed for a start transaction to wait in the mempool."""
 ALREADY_STARTED = "AlreadyStarted("
 
 
 @dataclass(slots=True)
 class LoggedSchedules(ABC):
-    """The parts of a `port.Schedules` that read the chain's logs and simulate.
+    """Base implementation of the `port.Schedules` methods that read logs and simulate starts.
 
-    It reads the latest blocks again each time, since a reorg may have replaced them.
+    Each scan reads the latest blocks again, because a reorg may have replaced them.
     """
 
     chain: Chain
     _known: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(default_factory=dict, init=False)
-    """All events of the transactions that each schedule's latest read found."""
+    """For each schedule, the complete logs of the transactions that its last scan found."""
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
-    """The number of blocks that are read at once for each schedule."""
+    """For each schedule, the current number of blocks per log request."""
     _restarts: EventRestarts = field(default_factory=EventRestarts, init=False)
     _results: BoundedCache[tuple[bytes, ...], tuple[bytes, ...]] = field(
         default_factory=lambda: BoundedCache(MAX_RESULTS), init=False
     )
-    """Workflow and phase of the latest results, by their logs' emitters and topics."""
+    """Maps a result log's emitter and topics to the topics extended with its workflow and phase."""
 
     @abstractmethod
     async def simulated(
         self, sender: Address, schedule: Address, data: bytes
     ) -> StartOccurrence | NotStarted:
-        """The call to send, or why it would fail."""
+        """Simulate a call to a schedule, and return the call to send or the reason why it would fail."""
 
     @abstractmethod
     async def at_least(self, schedule: Address) -> int | None:
-        """See `EventSchedule.at_least`."""
+        """Return an event schedule's minimum event value, or None for a first-release schedule."""
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the state machine lists."""
+        """Return the aggregators on the state machine's allowlist."""
         return await self.chain.aggregators()
 
     async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
-        """See `Schedules.prepare_payment`."""
+        """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         execution = await self.chain.execution(begun.execution_id)
         if execution is None:
             return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
@@ -85,7 +85,7 @@ class LoggedSchedules(ABC):
         return NotStarted(Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING)
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
-        """See `Schedules.prepare`."""
+        """Simulate the start or restart of an occurrence. Return the call to send or the reason why it would fail."""
         found = await self._start_or_restart(occurrence, sender)
         if occurrence.event is None or (isinstance(found, NotStarted) and found.is_over):
             return found
@@ -108,7 +108,9 @@ class LoggedSchedules(ABC):
         """Return a rejection if operators would find the event too old by the time that a start is mined."""
         head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
         if block is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {occurrence.at} yet.")
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {occurrence.at} yet."
+            )
         age_s = head.timestamp - block.timestamp
         if age_s <= MAX_EVENT_AGE_S - MINING_MARGIN_S:
             return None
@@ -116,7 +118,7 @@ class LoggedSchedules(ABC):
         return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def happened(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> Happened:
-        """See `Schedules.happened`."""
+        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None."""
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_from(newest, waiting) if since is None else since
@@ -141,7 +143,7 @@ class LoggedSchedules(ABC):
         return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
 
     async def begun(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[Begun, ...]:
-        """See `Schedules.begun`."""
+        """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
         contract, head = load_contract("EventSchedule"), await self.chain.head()
         first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
         for one in waiting:
@@ -156,15 +158,15 @@ class LoggedSchedules(ABC):
         return tuple(found)
 
     async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
-        """See `Schedules.runs`."""
+        """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
         return runs_in(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
 
     async def _awaited(
         self, one: EventSchedule, first: BlockNumber, head: BlockNumber
     ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
-        """The events that a schedule waits for, with the topics to start them with; and the last block that was read.
+        """Scan for a schedule's events. Return each log with the topics to pass to `start`, and the last block scanned.
 
-        Anybody may wait for the busiest contract: blocks are read until they have MANY events.
+        Anyone can create a schedule for a very busy contract, so the scan stops after `MAX_EVENTS_PER_SCAN` events.
         """
         tells = is_result(one.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
@@ -183,7 +185,7 @@ class LoggedSchedules(ABC):
         return found, BlockNumber(first - 1)
 
     async def _topics_of(self, result: ChainLog) -> tuple[bytes, ...]:
-        """The topics, with the result's workflow and phase."""
+        """Return a result log's topics, extended with the result's workflow and phase."""
         which = result.emitter, *result.topics
         known = self._results.get(which) or (await with_origin(self.chain, result)).topics
         if is_result(known):
@@ -193,15 +195,17 @@ class LoggedSchedules(ABC):
     async def _all_of(
         self, tx_hash: TxHash, wanted: list[ChainLog], known: Mapping[TxHash, tuple[ChainLog, ...]]
     ) -> tuple[ChainLog, ...]:
-        """All events of a transaction that contains these. Separate reads would cost a request per event at every
-        new block."""
+        """Return all logs of a transaction, from the cache if the cached logs include `wanted`.
+
+        Without the cache, each event would cost one request at every new block.
+        """
         found = known.get(tx_hash, ())
         return found if all(log in found for log in wanted) else await self.chain.logs_of(tx_hash)
 
     async def logs(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
     ) -> list[ChainLog]:
-        """Events of any number of blocks, in order."""
+        """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
         return [log async for _, page in in_ranges(read, first, last, size=wide_ranges()) for log in page]
 
@@ -213,7 +217,7 @@ def _reaches(at_least: int | None, log: ChainLog) -> bool:
 
 
 def runs_in(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
-    """What a schedule's events tell of its occurrences."""
+    """Decode a schedule's logs into the outcomes of its occurrences."""
     contract = load_contract("TimedSchedule")
     return tuple(run for log in logs if (run := _run(contract, log)) is not None)
 

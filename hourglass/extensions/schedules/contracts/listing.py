@@ -1,7 +1,7 @@
-"""Finds the schedules that matter in lists to which anybody may add.
+"""Selects the schedules to serve from an append-only on-chain list to which anyone can add.
 
-A list only grows. Each look reads its newest page, and goes on where the last look stopped. So it makes a limited
-number of requests, and thousands of schedules that hold nothing delay no other.
+Each poll reads the last page of the list, and continues through the other pages where the previous poll stopped. The
+number of requests per poll is therefore bounded, and thousands of unfunded schedules cannot delay the others.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -14,30 +14,29 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 MOST_PAGES = 10
-"""Pages of a list that one look reads."""
+"""Maximum number of list pages read per poll."""
 PAGE = 200
-"""Schedules whose state is read at once: the computation stays far below endpoints' limits."""
+"""Number of schedules whose state is read per request. This stays well below RPC endpoints' gas limits."""
 MOST_KEPT = 1_000
-"""Schedules that are read again at each look."""
+"""Maximum number of schedules that are tracked and re-read at each poll."""
 MOST_REFUSED = 50
-"""Requests of a look that an endpoint may refuse, for want of gas."""
+"""Maximum number of state requests per poll that may fail, for example by exceeding the endpoint's gas limit."""
 MOST_CHECKED = 50
-"""Workflows of which a look asks whether they are registered: first those of known creators, then those never asked
-about."""
+"""Maximum number of workflow registration checks per poll. Known creators go first, then unchecked workflows."""
 MOST_REMEMBERED = 10_000
-"""Workflows that were not registered, and schedules that could not be read."""
+"""Size of the caches of unregistered workflows and unreadable schedules."""
 AGAIN_AFTER = 100
-"""Looks until a schedule that could not be read is tried again."""
+"""Number of polls after which an unreadable schedule is retried."""
 
 
 @dataclass(slots=True)
 class Pages:
-    """Turns the pages of a list that may be longer than one look can read."""
+    """Rotates through the pages of a list that is too long to read in one poll."""
 
     _turned: int = 0
 
     def next(self, count: int, size: int) -> list[int]:
-        """The first number of each page to read now, from 1."""
+        """Return the 1-based start index of each page to read in this poll, beginning with the last page."""
         newest = max(1, count - size + 1)
         others = -(-(newest - 1) // size)
         now = min(others, MOST_PAGES - 1)
@@ -48,27 +47,27 @@ class Pages:
 
 @dataclass(slots=True)
 class ScheduleList:
-    """The schedules of one kind."""
+    """Tracks the highest-priority schedules of one type (time-based or event)."""
 
     candidates: Callable[[], Awaitable[Sequence[Address]]]
-    """Reads some of the list: those worth a look."""
+    """Reads part of the on-chain list and returns the candidate schedules in it."""
     stand: Callable[[Sequence[Address]], Awaitable[Sequence[Overview]]]
-    """Reads the state of schedules. Raises ChainError if they are too many for an endpoint."""
+    """Reads the state of schedules. Raises `ChainError` if the batch is too large for the RPC endpoint."""
     is_registered: Callable[[Address, str], Awaitable[bool]]
-    """Does this account have a workflow of this name?"""
+    """Returns True if the account has registered a workflow with this name."""
     _kept: dict[Address, Overview] = field(default_factory=dict)
     _size: int = PAGE
     _registered: set[tuple[Address, str]] = field(default_factory=set)
     _checked: BoundedCache[tuple[Address, str], int] = field(
         default_factory=lambda: BoundedCache(MOST_REMEMBERED)
     )
-    """The look at which a workflow was not registered."""
+    """For each unregistered workflow, the number of the poll that last checked it."""
     _unreadable: BoundedCache[Address, int] = field(default_factory=lambda: BoundedCache(MOST_REMEMBERED))
-    """The look at which such a schedule is tried again."""
+    """For each unreadable schedule, the number of the poll at which it is retried."""
     _looks: int = 0
 
     async def look(self) -> tuple[Overview, ...]:
-        """Those known by now, the first to serve first. Raises ChainError."""
+        """Refresh the tracked schedules and return them, highest priority first. Raises `ChainError`."""
         found = [one for one in await self.candidates() if self._looks >= self._unreadable.get(one, 0)]
         self._kept |= await self._states(list(dict.fromkeys([*self._kept, *found])))
         await self._check_workflows()
@@ -81,13 +80,15 @@ class ScheduleList:
         return tuple(self._kept.values())
 
     def workflow_of(self, schedule: Address) -> tuple[Address, str] | None:
-        """Creator and name of the workflow that it starts; None if the latest look did not see the schedule."""
+        """Return the creator and name of a schedule's workflow, or None if the schedule is not tracked."""
         one = self._kept.get(schedule)
         return None if one is None else (one.creator, one.workflow)
 
     async def _states(self, which: Sequence[Address]) -> dict[Address, Overview]:
-        """Those that can be read. Anybody may create schedules whose terms take much gas to read, and a reorg may have
-        removed some: only these are left out."""
+        """Read the state of the schedules in adaptive batches, skipping only those that cannot be read.
+
+        A schedule is unreadable if its terms take too much gas to read, or if a reorg has removed it.
+        """
         found: dict[Address, Overview] = {}
         at = refused = 0
         while at < len(which) and refused < MOST_REFUSED:
@@ -109,7 +110,7 @@ class ScheduleList:
         return found
 
     async def _check_workflows(self) -> None:
-        """Without a workflow nothing can be started, whatever the deposit."""
+        """Check which schedules refer to a registered workflow. The others cannot start anything, even if funded."""
         creators = {creator for creator, _ in self._registered}
         named = dict.fromkeys((one.creator, one.workflow) for one in self._kept.values())
         unknown = [one for one in named if one not in self._registered]
@@ -123,12 +124,15 @@ class ScheduleList:
 
 
 def claim(one: Overview) -> tuple[bool, bool, int]:
-    """Sorts schedules by their claim to be served: the creators' own first, then those that can pay, by deposit."""
+    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by deposit."""
     return not one.is_own, not (one.can_pay and one.is_registered), -one.balance_wei
 
 
 def is_too_much(error: ChainError) -> bool:
-    """Might there be an answer for fewer schedules? Their terms are anybody's: a name may not even be text."""
+    """Return True if the read may succeed with fewer schedules.
+
+    A schedule's terms are untrusted input: they can be very large, and a name may not even be valid text.
+    """
     return isinstance(error, RevertedError) or error.reason in (
         Reason.ENDPOINT_REFUSED,
         Reason.CONTRACT_MISSING,

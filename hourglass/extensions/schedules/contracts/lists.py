@@ -1,4 +1,7 @@
-"""Reads the lists of the contract `Schedules`, of this release or the first, a limited number of pages at a time."""
+"""Reads the schedule lists of the `Schedules` contract, a bounded number of pages at a time.
+
+Supports both the current contract and its first release.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -14,14 +17,14 @@ from hourglass.extensions.schedules.contracts.listing import MOST_PAGES, PAGE, P
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
 
 SHORT = 500
-"""Up to here a list is read whole, with schedules that hold nothing."""
+"""A list with at most this many entries is read in full, including unfunded schedules."""
 LONG_PAGE = 1_000
-"""Entries of a list that are read at once, without the schedules' state."""
+"""Number of list entries per request when only addresses are read."""
 
 
 @dataclass(slots=True)
 class ContractLists(DeployedContract):
-    """The lists of one contract: schedules with fixed times, and those for events."""
+    """Reads the two lists of a `Schedules` contract: time-based schedules and event schedules."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Schedules"), init=False)
     creations: ScheduleCreations = field(init=False)
@@ -29,8 +32,7 @@ class ContractLists(DeployedContract):
     _timed: Pages = field(default_factory=Pages)
     _for_events: Pages = field(default_factory=Pages)
     _created: dict[Address, BlockNumber] = field(default_factory=dict)
-    """Schedules of both kinds that the contract has logged, with their blocks. Only read if the whole list is too
-    much for the endpoint."""
+    """The creation block of each schedule, from logs. Used only if the full list is too large for the RPC endpoint."""
     _read_to: BlockNumber | None = None
     _range: RangeSize = field(default_factory=wide_ranges)
     _with_times: dict[Address, None] = field(default_factory=dict)
@@ -39,7 +41,7 @@ class ContractLists(DeployedContract):
         self.creations = ScheduleCreations(self.chain, self.address)
 
     async def has_pages(self) -> bool:
-        """Is the contract of this release? The first one tells all schedules for events at once, or none."""
+        """Return True if the contract supports pagination. The first release returns all event schedules in one call."""
         if self._has_pages is None:
             try:
                 await self.read("eventCount")
@@ -49,7 +51,7 @@ class ContractLists(DeployedContract):
         return self._has_pages
 
     async def timed(self) -> Sequence[Address]:
-        """Schedules with fixed times that are worth a look."""
+        """Return the time-based schedules to examine in this poll."""
         if (cached := self.creations.cached(for_events=False)) is not None:
             return cached
         count = await self.read_one("count")
@@ -62,7 +64,7 @@ class ContractLists(DeployedContract):
         return [one for (page,) in pages for one in _addresses(page)]
 
     async def for_events(self) -> Sequence[Address]:
-        """Schedules for events that are worth a look."""
+        """Return the event schedules to examine in this poll."""
         if (cached := self.creations.cached(for_events=True)) is not None:
             return cached
         if await self.has_pages():
@@ -83,7 +85,7 @@ class ContractLists(DeployedContract):
         return [one for first in turns for one in made[first - 1 : first - 1 + PAGE]]
 
     async def all_for_events(self) -> Sequence[Address]:
-        """Every schedule for events, however long it takes; of a very long list, those alone that hold ether."""
+        """Return all event schedules, however many requests that takes. A very long list may omit unfunded schedules."""
         found = await self._whole()
         if found is not None:
             return list(found)
@@ -95,7 +97,7 @@ class ContractLists(DeployedContract):
         return await self._funded(range(1, count + 1, LONG_PAGE), for_events=True)
 
     async def _whole(self) -> dict[Address, int] | None:
-        """Every schedule for events with its balance; None if that is too much for the endpoint."""
+        """Return every event schedule with its balance, or None if the list is too large for the RPC endpoint."""
         try:
             made, balances = await self.read("forEvents")
         except ChainError as error:
@@ -105,20 +107,20 @@ class ContractLists(DeployedContract):
         return dict(zip(made, balances, strict=True))
 
     async def _funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
-        """The schedules that hold ether, on the pages that begin with these numbers."""
+        """Return the funded schedules on the pages that start at the indexes in `firsts`."""
         found: list[Address] = []
         for first in firsts:
             some, _ = await self.read("funded", first, LONG_PAGE, for_events)
             found += _addresses(some)
         return found
 
-    # ── Where the whole list is too much ──────────────────────────────────────────────────────────────
+    # ── Fallback for lists that are too large for one call ────────────────────────────────────────────
 
     def _created_for_events(self) -> list[Address]:
         return [one for one in self._created if one not in self._with_times]
 
     async def _read_created(self) -> bool:
-        """Read on in what the contract has logged. Is it all now?"""
+        """Continue scanning `ScheduleCreated` logs. Return True if the scan has reached the head block."""
         newest = await self.chain.head()
         head = newest.number
         first = await self.chain.start_block() if self._read_to is None else self._read_to
@@ -126,7 +128,7 @@ class ContractLists(DeployedContract):
         read, pages = partial(self.chain.logs_matching, self.address, created), 0
         await self._read_timed()
         async for start, logs in in_ranges(read, first, head, size=self._range):
-            # A reorg may have removed the latest ones.
+            # Drop the entries from this block range, because a reorg may have removed them.
             self._created = {one: block for one, block in self._created.items() if block < start}
             self._created |= {Address(log.topics[1][-ADDRESS_BYTES:]): log.block for log in logs}
             self._read_to, pages = start, pages + 1
@@ -136,7 +138,7 @@ class ContractLists(DeployedContract):
         return True
 
     async def _read_timed(self) -> None:
-        """All schedules with fixed times, which the contract logs alike."""
+        """Read the time-based schedules, to tell them apart from event schedules, which log the same creation event."""
         count = await self.read_one("count")
         for _ in range(MOST_PAGES):
             known = max(0, len(self._with_times) - SETTLED_DEPTH)

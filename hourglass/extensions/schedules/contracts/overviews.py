@@ -1,4 +1,4 @@
-"""Converts what `Schedules` tells of a schedule. Pure."""
+"""Converts the results of the `Schedules` contract's overview functions to `Overview` objects."""
 
 from typing import Any
 
@@ -9,13 +9,13 @@ from hourglass.workflow.schedules import Spent, due_per_day, lasts_until
 
 NEVER = 2**40 - 1
 START_GAS = 400_000
-"""Estimate for a start before one is known: docs/contracts.md has measured values."""
+"""Estimated gas of a start, used until a schedule has a spending history. See docs/contracts.md for measurements."""
 LEAST_START_GAS = 100_000
-"""No start takes less."""
+"""Lower bound for the gas of a start."""
 
 
 def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
-    """A schedule with fixed times, without what it has due: only the contract finds that at a limited cost."""
+    """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it cheaply."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, most_for_gas, runs), spent = limits, spent_by(spending)
     creator, workflow, found = schedule_of(terms, runs)
@@ -37,7 +37,7 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
 
 
 def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
-    """A schedule for events."""
+    """Decode an event schedule's overview."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
     spent, wanted = spent_by(spending), tuple(topic if any(topic) else None for topic in topics)
@@ -59,6 +59,6 @@ def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
 
 
 def spent_by(spending: tuple[Any, ...]) -> Spent:
-    """From the contract's `Spending`."""
+    """Convert the contract's `Spending` struct to a `Spent`."""
     day, wei, _, day_before, wei_before = spending
     return Spent(day, wei, day_before, wei_before)

@@ -1,4 +1,4 @@
-"""The contract `Schedules` as the rest of the system sees it: it knows which executions are due."""
+"""Interface and data types for the `Schedules` contract, which determines when scheduled executions are due."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -11,11 +11,15 @@ from hourglass.workflow.schedules import ALL_RUNS
 from hourglass.workflow.starting_event import StartingEvent
 
 CATCH_UP_S = 24_000
-"""After an outage of all aggregators, older events start nothing. Far below `MAX_EVENT_AGE_S`, since each start of an
-aggregator checks every event of this time again."""
+"""How far back an aggregator scans for events at startup. After an outage of all aggregators, older events are lost.
+
+The window is much shorter than `MAX_EVENT_AGE_S`, because every aggregator restart rechecks each event in it.
+"""
 MAX_WATCHED = 100
-"""Most schedules for events that an aggregator serves. Each costs a request per new block, at the endpoint that phases
-need."""
+"""Maximum number of event schedules that an aggregator serves.
+
+Each one costs a request per block, on the same RPC endpoint that phases depend on.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +31,7 @@ class Limits:
     runs: int = ALL_RUNS
 
     def as_tuple(self) -> tuple[int, int, int]:
-        """The values that the ABI takes."""
+        """Return the limits as a tuple for ABI encoding."""
         return self.per_day_wei, self.max_gas_price_wei, self.runs
 
 
@@ -37,19 +41,19 @@ class Occurrence:
 
     schedule: Address
     at: int
-    """Its time in Unix seconds; for an event, its block."""
+    """The due time in Unix seconds, or the event's block number for an event schedule."""
     event: StartingEvent | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class StartOccurrence(CallContract):
-    """`start` of a schedule, ready to be sent."""
+    """A successfully simulated call to a schedule, such as `start`, that is ready to send."""
 
     is_single_use = True
     is_reimbursable = True
 
     is_paid: bool = True
-    """Does the schedule refund the gas in the same transaction?"""
+    """True if the schedule reimburses the gas in the same transaction."""
 
     @property
     def is_reimbursed_in_full(self) -> bool:
@@ -59,14 +63,14 @@ class StartOccurrence(CallContract):
 
 @dataclass(frozen=True, slots=True)
 class NotStarted:
-    """Why an occurrence would not be started now."""
+    """The reason why an occurrence cannot be started at the moment."""
 
     reason: Reason
     detail: str
     is_over: bool = False
-    """Somebody has started it, or it is no longer due."""
+    """True if the occurrence has already been started or is no longer due."""
     may_restart: bool = False
-    """Its execution may still fail without a result, and then another is started."""
+    """True if the occurrence's execution can still fail without a result, which would cause a restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,33 +82,33 @@ class Overview:
     creator: Address
     workflow: str
     next_at: int | None
-    """The earliest occurrence that has not been started; it may be past. None: none is left."""
+    """The time of the earliest occurrence not yet started, which may be in the past. None if no occurrence remains."""
     is_paused: bool
     balance_wei: int
     starts: str = ""
-    """Its trigger: "5m", a cron expression, or "event of 0x…"."""
+    """A description of the trigger: an interval such as "5m", a cron expression, or "event of 0x…"."""
     awaits: "EventSchedule | None" = None
-    """Set for a schedule for events, which has no `next_at`."""
+    """The event filter of an event schedule, or None for a time-based schedule."""
     limits: Limits | None = None
-    """None: unknown."""
+    """The schedule's spending limits, or None if they are unknown."""
     spent_today_wei: int = 0
     lasts_until: int | None = None
-    """Estimated time when its deposit is used up; None: unknown."""
+    """The estimated time at which the deposit runs out, or None if there is no estimate."""
     due_at: int | None = None
-    """The occurrence that can be started now; None: there is none."""
+    """The timestamp of the occurrence that can be started now, or None if nothing is due."""
     can_pay: bool = True
-    """Does the deposit hold enough for a start at the present gas price?"""
+    """True if the deposit covers a start at the current gas price."""
     is_registered: bool = True
-    """Has the creator registered the workflow, as far as is known?"""
+    """False if the workflow is not known to be registered by `creator`."""
 
     @property
     def is_own(self) -> bool:
-        """Does it belong to the account that has registered its workflow?"""
+        """True if the schedule's owner is the account that registered its workflow."""
         return self.owner == self.creator and self.is_registered
 
     @property
     def is_for_events(self) -> bool:
-        """Do events start it, rather than fixed times?"""
+        """True for an event schedule, False for a time-based schedule."""
         return self.awaits is not None
 
 
@@ -113,22 +117,22 @@ class Run:
     """The outcome of an occurrence."""
 
     at: int
-    """When it was due, in Unix seconds; 0: the owner started it. For an event, its transaction's hash."""
+    """The due time in Unix seconds, or 0 for a manual start by the owner. For an event, the transaction hash."""
     outcome: str
     """"started", "skipped" or "missed"."""
     execution_id: ExecutionId | None = None
     until: int | None = None
-    """Everything before this was missed, too; None unless it was missed."""
+    """For a missed run, the exclusive end of the missed time range. None for other outcomes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Begun:
-    """An execution that was started for an event."""
+    """An execution that an event schedule started."""
 
     schedule: Address
     execution_id: ExecutionId
     is_paid: bool = field(default=False, compare=False)
-    """Has a schedule of the first release paid for it?"""
+    """True if a first-release schedule has reimbursed the start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,67 +145,73 @@ class EventSchedule:
     topics: tuple[bytes | None, ...]
     """None matches any topic."""
     since: BlockNumber
-    """Events of earlier blocks do not count."""
+    """Events in blocks before this block do not trigger the schedule."""
     at_least: int | None = 0
-    """The first word of an event's data must be at least this. None: the schedule is of the first release, which pays
-    for a start only after its first result, and starts no event again."""
+    """The minimum value of the first word of the event's data.
+
+    None marks a first-release schedule, which reimburses a start only after the execution's first result and never
+    restarts an event.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Happened:
-    """The events found by one search."""
+    """The occurrences found by one scan for trigger events, and the block range that was scanned."""
 
     through: BlockNumber
     occurrences: tuple[Occurrence, ...]
-    """In the chain's order, by schedule."""
+    """The occurrences, grouped by schedule and in chain order within each schedule."""
     first: BlockNumber = field(default=BlockNumber(0), compare=False)
     """The first block that was read."""
 
 
 class Schedules(Protocol):
-    """`Schedules` and its state machine, on one chain. Every method may raise ChainError."""
+    """Interface to a `Schedules` contract and its state machine. Every method may raise `ChainError`."""
 
     @property
     def address(self) -> Address:
-        """The contract's own address."""
+        """The address of the `Schedules` contract."""
         ...
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the state machine lists."""
+        """Return the aggregators on the state machine's allowlist."""
         ...
 
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
-        """The schedules for events, or those with fixed times: the workflows' creators' own first, then by deposit.
+        """Return the event schedules or the time-based schedules to serve, highest priority first.
 
-        Anybody may create any number. So each call makes a limited number of requests, and finds further schedules of
-        a long list the next time.
+        Schedules owned by their workflow's creator come first, then the others by deposit. Anyone can create any number
+        of schedules, so each call makes a bounded number of requests, and later calls discover the rest of a long list.
         """
         ...
 
     async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
-        """The present state of these schedules, which are all for events or all have fixed times."""
+        """Read the current state of the given schedules, which must all be of the type that `for_events` selects."""
         ...
 
     async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
-        """The outcome of its occurrences from this block on, the oldest first."""
+        """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
         ...
 
     async def happened(self, waiting: tuple[EventSchedule, ...], since: BlockNumber | None) -> Happened:
-        """The events since this block that these schedules wait for; None: those of the last CATCH_UP_S.
+        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None.
 
-        Of a schedule with very many events it returns the first ones, and says how far it has read.
+        If a schedule has very many events, only the first ones are returned, and `through` is the last block scanned.
         """
         ...
 
     async def begun(self, waiting: tuple[EventSchedule, ...], starter: Address) -> tuple[Begun, ...]:
-        """Executions that this account started for events in the last CATCH_UP_S, paid for or not."""
+        """Return the executions that `starter` started for these schedules within `CATCH_UP_S`, whether paid or not."""
         ...
 
     async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
-        """Simulate that the schedule pays for a start: the call to send, or why it would fail."""
+        """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         ...
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
-        """Simulate the start: the call to send, or why it would fail. For an event whose execution ended without a
-        result or started before it, another start. Starts that operators would reject are not prepared."""
+        """Simulate the start of an occurrence, and return the call to send or the reason why it would fail.
+
+        If an event's execution ended without a result or started before the event, the returned call is a restart.
+        Starts that operators would reject are not prepared.
+        """
         ...

@@ -1,6 +1,6 @@
-"""Starts another execution for an event whose latest one has no result and cannot get one.
+"""Restarts the execution for an event if the latest execution has no result and can no longer produce one.
 
-Operators may have been down. Or the execution started before its event, so that operators reject it.
+This happens if operators were down, or if the execution started before its event, in which case operators reject it.
 """
 
 from collections.abc import Awaitable, Callable
@@ -19,26 +19,28 @@ from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent, event_in, shortened
 
 MOST_STARTS = 3
-"""Executions for one event that its schedule pays for. Those from before it happened don't count: no operator could
-work for them."""
+"""Maximum number of executions per event that a schedule pays for.
+
+Executions that started before the event do not count, because operators reject them.
+"""
 FIRST_PAUSE_S = 60
-"""From an execution's start to the next, and ten times as long after each further one."""
+"""Minimum time from the first paid execution's start to a restart. The delay grows tenfold with each restart."""
 MOST_PAGES = 50
-"""Ranges of blocks that are searched at a time for an execution from before the event."""
+"""Maximum number of block ranges searched per call for an execution that started before its event."""
 MAX_REMEMBERED = 10_000
 
 Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
-"""Takes a schedule's calldata; returns the call to send, or why it would fail."""
+"""Simulates a schedule's calldata, and returns the call to send or the reason why it would fail."""
 
 
 @dataclass(slots=True)
 class EventRestarts:
-    """Remembers only what can be read again."""
+    """Prepares restarts for event schedules. Its only state is a cache of data that can be read again from the chain."""
 
     _events: BoundedCache[ExecutionId, StartingEvent | None] = field(
         default_factory=lambda: BoundedCache(MAX_REMEMBERED)
     )
-    """The events for which executions were started."""
+    """The event that triggered each execution."""
     _searched_to: BoundedCache[Occurrence, BlockNumber] = field(
         default_factory=lambda: BoundedCache(MAX_REMEMBERED)
     )
@@ -47,7 +49,9 @@ class EventRestarts:
     async def prepared(
         self, chain: Chain, occurrence: Occurrence, simulated: Simulate
     ) -> StartOccurrence | NotStarted:
-        """The restart for an event for which an execution was started. Raises ChainError."""
+        """Prepare a restart for an event that already has an execution, or return the reason not to. Raises
+        `ChainError`.
+        """
         over = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
         pending = replace(over, may_restart=True)
         starts = await self._starts_since_event(chain, occurrence)
@@ -96,7 +100,7 @@ class EventRestarts:
         return None
 
     async def _is_for(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
-        """A transaction may have many events."""
+        """Return True if the `Started` log belongs to this occurrence's event. A transaction can emit many events."""
         which, event = ExecutionId(started.topics[2]), occurrence.event
         assert event is not None
         if which not in self._events:
@@ -114,7 +118,11 @@ def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog,
 
 
 async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
-    """Operators reject a stream that a third party started, because the schedule's daily limit did not apply."""
+    """Return True if the execution's workflow has a stream phase.
+
+    Operators reject a stream that a third party started, because the schedule's daily limit did not apply to that
+    start.
+    """
     workflow = await chain.workflow(execution.workflow_id)
     return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
 
@@ -125,7 +133,8 @@ async def _deserves_restart(chain: Chain, ended: ExecutionView, is_early: bool) 
         return ended.status is ExecutionStatus.FAILED
     if is_early:
         return True
-    # With `on_failure="continue"` an execution completes although operators were down. A skipped phase is an answer.
+    # With `on_failure="continue"`, an execution completes even if operators were down, so look for a timed-out phase. A
+    # skipped phase is a valid outcome.
     has_timed_out = False
     for index in range(ended.phase_count):
         phase = await chain.phase(ended.execution_id, PhaseIndex(index))
@@ -136,7 +145,7 @@ async def _deserves_restart(chain: Chain, ended: ExecutionView, is_early: bool) 
 
 
 def _is_paid_for(started: ChainLog) -> bool:
-    """Did the schedule pay for this start? A stranger who starts or restarts one uses up no try."""
+    """Return True if the schedule paid for this start. Unpaid third-party starts do not count towards the limit."""
     match load_contract("EventSchedule").event(list(started.topics), started.data):
         case _, {"spent": spent}:
             return bool(spent)

@@ -1,4 +1,4 @@
-"""Explains in one sentence why a schedule has not started anything, and what to do. Pure."""
+"""Describes a schedule's status in one sentence, with the cause of any problem and advice. This module does no I/O."""
 
 import re
 from collections.abc import Sequence
@@ -11,38 +11,38 @@ from hourglass.extensions.schedules.contracts.port import Overview, Run
 from hourglass.reasons import Reason
 
 PATIENCE_S = 120
-"""One of the aggregators has had its turn by then."""
+"""Grace period before a due occurrence is reported as unserved. An aggregator should have started it by then."""
 WARN_S = 3 * 86_400
-"""Warn if a deposit lasts no longer than this."""
+"""Warn if the deposit is estimated to run out within this many seconds."""
 DIGITS = 4
 LAST_S = 253_402_300_799
-"""The last second that Python can show."""
+"""The largest Unix timestamp that Python's `datetime` can represent."""
 WEI_PER_GWEI = 10**9
 MAKE_AGAIN = (
-    "Create it again: schedules of the present release pay at once, and are served by their deposit. Then end this one "
-    "with `hourglass schedule delete`."
+    "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
+    "their deposit. Then remove the old schedule with `hourglass schedule delete`."
 )
 REFUSAL = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
 class ScheduleStatus:
-    """A schedule's state in words."""
+    """A human-readable status of a schedule, with an optional reason code and advice."""
 
     sentence: str
     cause: Reason | None = None
-    """None: nothing prevents a start."""
+    """The reason code of the problem, or None if nothing prevents a start."""
     advice: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class PossibleStart:
-    """A start that is possible now."""
+    """An occurrence that is due and could be started now."""
 
     since: int
-    """In Unix seconds."""
+    """The time since which the occurrence has been due, in Unix seconds."""
     block: int | None = None
-    """The block of its event."""
+    """The block of the triggering event, or None for a time-based schedule."""
 
     def __str__(self) -> str:
         return (
@@ -54,18 +54,18 @@ class PossibleStart:
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """The latest occurrences, if they were skipped or missed."""
+    """A schedule's most recent skipped or missed occurrence."""
 
     run: Run
     refusal: str | None = None
-    """Why a missed occurrence could not be started then, in the contract's words; empty: it could; None: unknown."""
+    """The contract error that prevented the start. An empty string means there was no error, and None means unknown."""
 
 
 def left_out(runs: Sequence[Run]) -> Run | None:
-    """The latest occurrence that was skipped or missed, unless others were started since. `runs`: the oldest first."""
+    """Return the latest skipped or missed run, or None if later runs have started normally. `runs` is oldest first."""
     if runs and runs[-1].outcome == "skipped":
         return runs[-1]
-    # A missed occurrence is reported with the start that follows it.
+    # The contract logs a missed occurrence together with the next start, so it is the second-to-last run.
     return next((run for run in runs[-2:-1] if run.outcome == "missed"), None)
 
 
@@ -76,7 +76,10 @@ def standing(
     refusal: str = "",
     before: LeftOut | None = None,
 ) -> ScheduleStatus:
-    """`refusal`: why nothing can be started, in the contract's words. `before`: the occurrences left out last."""
+    """Describe the schedule's status, and add a warning if its deposit is about to run out.
+
+    `refusal` is the contract error that prevents a start, if any. `before` is the latest skipped or missed occurrence.
+    """
     found = _standing(one, now, due, refusal, before)
     if not runs_dry(one, now) or found.cause is not None:
         return found
@@ -89,12 +92,12 @@ def standing(
 
 
 def runs_dry(one: Overview, now: int) -> bool:
-    """Will its deposit be used up within days?"""
+    """Return True if the schedule is active and its deposit is estimated to run out within three days."""
     return is_active(one) and one.lasts_until is not None and one.lasts_until <= now + WARN_S
 
 
 def is_active(one: Overview) -> bool:
-    """Is it neither paused nor ended?"""
+    """Return True if the schedule is neither paused nor ended."""
     has_runs = one.limits is None or one.limits.runs > 0
     return has_runs and not one.is_paused and (one.is_for_events or one.next_at is not None)
 
@@ -105,10 +108,10 @@ def _standing(
     name = f"The schedule of {one.workflow!r}"
     if one.is_paused:
         resumed = f"`hourglass schedule resume {one.schedule}` resumes it."
-        return ScheduleStatus(f"{name} is paused, and starts nothing.", Reason.NOT_DUE, resumed)
+        return ScheduleStatus(f"{name} is paused and will not start executions.", Reason.NOT_DUE, resumed)
     if not is_active(one):
         left = f"`hourglass schedule delete {one.schedule}` returns the rest of its deposit: {ether(one.balance_wei)}."
-        ended = f"{name} has ended and starts nothing more."
+        ended = f"{name} has ended and will not start any more executions."
         return ScheduleStatus(ended, Reason.NOT_DUE, left if one.balance_wei else "")
     if not refusal and not one.is_registered:
         refusal = f"NoWorkflow({one.creator}, {one.workflow})"
@@ -118,14 +121,21 @@ def _standing(
         return ScheduleStatus(f"{name} {what}: {found.sentence}.", found.cause, found.advice)
     if one.balance_wei == 0:
         return ScheduleStatus(
-            f"{name} has no deposit, and starts nothing.", Reason.SCHEDULE_UNPAID, _add_to(one)
+            f"{name} has no deposit, so it cannot start executions.", Reason.SCHEDULE_UNPAID, _add_to(one)
         )
     if not one.can_pay:
-        poor = f"{name} starts nothing: its deposit of {ether(one.balance_wei)} does not pay for a start."
+        poor = (
+            f"{name} cannot start executions: its deposit of {ether(one.balance_wei)} does not cover the cost "
+            "of a start."
+        )
         return ScheduleStatus(poor, Reason.SCHEDULE_UNPAID, _add_to(one))
     if due is not None and now - due.since > PATIENCE_S:
         unserved = Reason.SCHEDULE_UNSERVED
-        return ScheduleStatus(f"{name} could start {due}, but no aggregator does.", unserved, unserved.advice)
+        return ScheduleStatus(
+            f"{name} could start {due}, but no aggregator has sent the transaction.",
+            unserved,
+            unserved.advice,
+        )
     if due is not None:
         return ScheduleStatus(f"{name} is about to start {due}.")
     if one.next_at is not None and one.next_at < now - PATIENCE_S:
@@ -136,7 +146,10 @@ def _standing(
     if before is not None:
         return _left_out(one, waits, before)
     if one.awaits is not None and one.awaits.at_least is None and not one.is_own:
-        later = "It pays for a start only after a result, so aggregators start few executions at a time."
+        later = (
+            "This schedule reimburses a start only after a result, so aggregators limit its concurrent "
+            "executions."
+        )
         return ScheduleStatus(f"{waits}. {later}", Reason.SCHEDULE_UNPAID, MAKE_AGAIN)
     return ScheduleStatus(f"{waits}.")
 
@@ -146,9 +159,10 @@ def _left_out(one: Overview, waits: str, before: LeftOut) -> ScheduleStatus:
     if run.execution_id is not None:
         execution = f"0x{run.execution_id.hex()}"
         return ScheduleStatus(
-            f"{waits}; that of {time(run.at)} was skipped because execution {execution} was still running.",
+            f"{waits}; the occurrence of {time(run.at)} was skipped because execution {execution} was still running.",
             Reason.NOT_DUE,
-            f'`hourglass why {execution}` says what took so long. With `overlap="wait"` or "start" none is skipped.',
+            f'`hourglass why {execution}` explains the delay. Set `overlap` to "wait" or "start" to avoid skipping '
+            "occurrences.",
         )
     why = ScheduleStatus("nobody started it in time", Reason.SCHEDULE_UNSERVED)
     if before.refusal:
@@ -157,9 +171,9 @@ def _left_out(one: Overview, waits: str, before: LeftOut) -> ScheduleStatus:
         why = ScheduleStatus("it could have been started, but no aggregator did", Reason.SCHEDULE_UNSERVED)
     span = f"from {time(run.at)} until {time((run.until or run.at) - 1)}"
     return ScheduleStatus(
-        f"{waits}; what was due {span} was missed: {why.sentence}.",
+        f"{waits}; the occurrences {span} were missed: {why.sentence}.",
         why.cause,
-        'With `catch_up="6h"`, for example, missed occurrences are started later.',
+        'Set `catch_up`, for example to "6h", to start missed occurrences late.',
     )
 
 
@@ -170,7 +184,7 @@ def _next(one: Overview) -> str:
 
 
 def explained(refusal: str, one: Overview) -> ScheduleStatus:
-    """A contract's error as a clause of a sentence."""
+    """Convert a contract error to a sentence fragment, a reason code and advice."""
     matched = REFUSAL.fullmatch(refusal)
     name, fields = (matched[1], matched[2].split(", ", 1)) if matched else (refusal, [])
     limit = f"`hourglass schedule limit {one.schedule}"
@@ -180,20 +194,21 @@ def explained(refusal: str, one: Overview) -> ScheduleStatus:
             return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _add_to(one))
         case "DailyLimitReached", [most, wanted]:
             return ScheduleStatus(
-                f"it may spend {ether(int(most))} a day, and would exceed that with {ether(int(wanted))}",
+                f"its daily limit is {ether(int(most))}, and another start would raise today's spending to "
+                f"{ether(int(wanted))}",
                 Reason.SCHEDULE_UNPAID,
-                f"It continues tomorrow (UTC), or with {limit} --per-day …`.",
+                f"The schedule resumes tomorrow (UTC). To raise the limit, run {limit} --per-day …`.",
             )
         case "GasTooDear", [price, most]:
             dear, limited = int(price) / WEI_PER_GWEI, int(most) / WEI_PER_GWEI
             return ScheduleStatus(
-                f"gas costs {dear:g} gwei, but it pays at most {limited:g}",
+                f"the gas price is {dear:g} gwei, but the schedule pays at most {limited:g} gwei",
                 Reason.SCHEDULE_UNPAID,
-                f"It continues once gas is cheaper, or with {limit} --max-gas-price …`.",
+                f"The schedule resumes when the gas price falls. To raise the limit, run {limit} --max-gas-price …`.",
             )
         case "StartsUnpaid", [count]:
             return ScheduleStatus(
-                f"it has not paid for {count} starts, which it does only after a result",
+                f"it has not yet reimbursed {count} starts, because it pays only after a result",
                 Reason.SCHEDULE_UNPAID,
                 MAKE_AGAIN,
             )
@@ -201,7 +216,7 @@ def explained(refusal: str, one: Overview) -> ScheduleStatus:
             return ScheduleStatus(
                 f"it waits for execution {execution} to end",
                 Reason.NOT_DUE,
-                f"`hourglass why {execution}` says why.",
+                f"`hourglass why {execution}` explains why the execution is still running.",
             )
         case "NoWorkflow", [creator, workflow]:
             return ScheduleStatus(
@@ -215,17 +230,17 @@ def explained(refusal: str, one: Overview) -> ScheduleStatus:
 
 
 def time(at: int) -> str:
-    """A second in UTC. Anybody may create a schedule for the year 30,000."""
+    """Format a Unix timestamp in UTC. Handles years after 9999, because anyone can create a schedule for such a date."""
     if at > LAST_S:
         return "after the year 9999"
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def ether(wei: int) -> str:
-    """The leading digits of an amount, rounded down."""
+    """Format an amount of wei as ether, rounded down to four significant digits."""
     unsaid = 10 ** max(0, len(str(wei)) - DIGITS)
     return ETHER.shown(wei // unsaid * unsaid)
 
 
 def _add_to(one: Overview) -> str:
-    return f"`hourglass schedule deposit {one.schedule} ETHER` adds to it."
+    return f"Add funds with `hourglass schedule deposit {one.schedule} ETHER`."

@@ -1,4 +1,4 @@
-"""Reads from the chain why a schedule has not started what was due."""
+"""Reads a schedule's state from the chain and diagnoses why a due occurrence has not started."""
 
 from dataclasses import dataclass
 
@@ -18,30 +18,30 @@ from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 RUNS = 10
-"""Occurrences whose outcome is read."""
+"""Number of recent occurrences whose outcome is read."""
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """All data about a schedule."""
+    """A schedule's state, recent runs and diagnosed status."""
 
     stands: Overview
     runs: tuple[Run, ...]
-    """The outcome of its latest occurrences, the oldest first."""
+    """The outcomes of the schedule's latest occurrences, oldest first."""
     standing: ScheduleStatus
 
 
 async def inquire(schedules: EvmSchedules, which: Address, deliveries: EvmDeliveries | None = None) -> Found:
-    """Raises ConfigError(UNKNOWN_NAME) if there is no schedule at the address.
+    """Read and diagnose a schedule. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule.
 
-    `deliveries` records the starters that a creator trusts.
+    `deliveries` is the contract that records which starters a workflow's creator trusts.
     """
     one, runs = await schedules.named(await schedules.one(which)), await schedules.latest_runs(which, RUNS)
     now = (await schedules.chain.head()).timestamp
     if await schedules.chain.latest_workflow(one.creator, one.workflow) is None:
         missing = f"NoWorkflow({one.creator}, {one.workflow})"
         return Found(one, runs, standing(one, now, refusal=missing))
-    # Simulate with an account that has ether: the endpoint refuses others before it calls the contract.
+    # Simulate from a funded account, because the endpoint rejects unfunded senders before it runs the call.
     sender = next(iter(await schedules.aggregators()), one.owner)
     occurrence, due = await _due(schedules, one, now)
     if occurrence is not None and not one.is_paused:
@@ -49,7 +49,9 @@ async def inquire(schedules: EvmSchedules, which: Address, deliveries: EvmDelive
         if (rejection := await check_upstream(authorization, one.creator, occurrence)) is not None:
             status = standing(one, now)
             if status.cause is None:
-                sentence = f"{status.sentence} The latest one starts nothing. {rejection.detail}"
+                sentence = (
+                    f"{status.sentence} The latest event will not start an execution. {rejection.detail}"
+                )
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
             return Found(one, runs, status)
         ready = await schedules.prepare(occurrence, sender)
@@ -67,7 +69,7 @@ async def inquire(schedules: EvmSchedules, which: Address, deliveries: EvmDelive
 async def _due(
     schedules: EvmSchedules, one: Overview, now: int
 ) -> tuple[Occurrence | None, PossibleStart | None]:
-    """The latest occurrence that may still have to be started."""
+    """Return the latest occurrence that may still need to be started, or `(None, None)`."""
     if one.awaits is not None:
         happened = await schedules.happened((one.awaits,), None)
         if not happened.occurrences:
@@ -75,6 +77,6 @@ async def _due(
         latest = happened.occurrences[-1]
         block = await schedules.chain.block(BlockNumber(latest.at))
         return latest, PossibleStart(now if block is None else block.timestamp, latest.at)
-    # While it waits for the previous execution, it reports nothing as due.
+    # The contract reports nothing as due while it waits for the previous execution, so fall back to `next_at`.
     at = await schedules.due_at(one.schedule) or one.next_at
     return (None, None) if at is None or at > now else (Occurrence(one.schedule, at), PossibleStart(at))

@@ -1,4 +1,4 @@
-"""Applies the agents' rule for `after` to a schedule's occurrence, so that no deposit pays for a rejected start."""
+"""Applies the agents' authorization rule for `after` triggers, so that no deposit pays for a start they would reject."""
 
 from hourglass.chain.authorization import Authorization
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence

@@ -1,4 +1,4 @@
-"""What schedules have due, as the contracts and the chain's events say. Pure."""
+"""Tracks the due occurrences of schedules, based on contract state and chain events. This module does no I/O."""
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -8,9 +8,9 @@ from hourglass.extensions.schedules.contracts.port import EventSchedule, Happene
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 SETTLED_LOOKS = 3
-"""How often a start for an event is seen before it is forgotten: 150 s after it no reorg takes it back."""
+"""Number of checks (about 150 s) after which an event's start is treated as safe from reorgs and can be dropped."""
 MOST_FOLLOWED = 1_000
-"""Started events of one schedule that are looked at again."""
+"""Maximum number of started events per schedule that are kept for rechecking."""
 
 
 @dataclass(slots=True, eq=False)
@@ -20,35 +20,38 @@ class DueStart:
     occurrence: Occurrence
     progress: Progress
     may_restart: bool = False
-    """It was started, and may still fail without a result: then another execution is."""
+    """True if the started execution can still fail without a result, which would cause a restart."""
 
     @property
     def is_started(self) -> bool:
-        """Has somebody started an execution?"""
+        """True if this node or another account has started an execution for the occurrence."""
         return self.progress.state is WorkState.SENT
 
     @property
     def is_settled(self) -> bool:
-        """Is there nothing more to do, whatever happens?"""
+        """True if the start is final: it is safe from reorgs and cannot need a restart."""
         return self.is_started and not self.may_restart and self.progress.looks >= SETTLED_LOOKS
 
 
 @dataclass(slots=True)
 class DueStarts:
-    """All that is due, by schedule."""
+    """The due occurrences of all schedules, grouped by schedule."""
 
     by_schedule: dict[Address, dict[Occurrence, DueStart]] = field(default_factory=dict)
 
     def all(self) -> Iterator[DueStart]:
-        """Everything that is known."""
+        """Iterate over all tracked occurrences, whether started or not."""
         return (one for some in self.by_schedule.values() for one in some.values())
 
     def waiting(self, schedule: Address) -> int:
-        """Occurrences for which nobody has started an execution."""
+        """Count the schedule's occurrences that have not been started."""
         return sum(not one.is_started for one in self.by_schedule.get(schedule, {}).values())
 
     def take_times(self, which: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
-        """These schedules have this due, one occurrence each, and no longer what they had before. Is there anything?"""
+        """Replace the due occurrence of each given time-based schedule, keeping starts that are in flight.
+
+        Returns True if any of these schedules has a tracked occurrence.
+        """
         due_at, has_any = {one.schedule: one for one in due}, False
         for schedule in which:
             known = self.by_schedule.pop(schedule, {})
@@ -62,10 +65,11 @@ class DueStarts:
     def take_events(
         self, schedule: EventSchedule, first: BlockNumber, happened: Happened, now: float
     ) -> bool:
-        """These events have happened since the block `first`. Is there anything to start?
+        """Merge a scan of a schedule's events from block `first` on. Return True if the schedule has tracked
+        occurrences.
 
-        A reorg may have taken others back, and the owner may have resumed the schedule after them. An event is due
-        until an execution was started for it for good.
+        Drops events that a reorg removed, and events from before the owner last resumed the schedule. Any other event
+        stays tracked until its start is final.
         """
         known, found = self.by_schedule.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
         kept = {
@@ -83,7 +87,7 @@ class DueStarts:
         return bool(kept)
 
     def keep(self, schedules: Collection[Address]) -> None:
-        """Forget what other schedules have due."""
+        """Drop the occurrences of all schedules that are not in `schedules`, unless a start is in flight."""
         for gone in self.by_schedule.keys() - schedules:
             if not any(one.progress.is_under_way for one in self.by_schedule[gone].values()):
                 del self.by_schedule[gone]

@@ -1,4 +1,4 @@
-"""Reads the events that schedules wait for: those of each schedule by themselves, so that a flood delays no other."""
+"""Polls for the trigger events of event schedules. Each schedule has its own task, so a flood delays no other schedule."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
@@ -13,27 +13,27 @@ from hourglass.extensions.schedules.jobs.due_starts import DueStarts
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 REPLACEABLE = Span(SETTLED.seconds, 256)
-"""An event of an older block is in none that could still be replaced."""
+"""The recent blocks that each poll scans again, because a reorg could still replace them."""
 MANY = 100
-"""Events that are read again at each look. Where there are more, fewer blocks are."""
+"""Maximum number of events that each poll reads again. If there are more, the rescanned block range shrinks."""
 MOST_WAITING = 200
-"""Events of a schedule that wait to be started. Further ones are read later."""
+"""Polling for a schedule pauses while this many of its events are waiting to be started."""
 AT_ONCE = 8
-"""Strangers' schedules whose events are read at the same time. Those of the workflows' creators wait for none."""
+"""Concurrency limit for scans of third-party schedules. Schedules of workflow creators are not limited."""
 
 NextLook = Callable[[object], Awaitable[object]]
-"""Waits until there may be something new since the look that it returned before."""
+"""Waits until the chain or the schedule list has changed since the given token, and returns a new token."""
 
 
 @dataclass(slots=True)
 class EventReader:
-    """Owned by the event loop."""
+    """Runs one polling task per watched event schedule. Must only be used from the event loop."""
 
     schedules: Schedules
     starts: DueStarts
     next_look: NextLook
     news: asyncio.Event
-    """Set when events have happened."""
+    """Set when a poll finds events, to wake the start job."""
     block_s: Callable[[], float]
     _watched: dict[Address, Overview] = field(default_factory=dict)
     _followed: set[Address] = field(default_factory=set)
@@ -41,12 +41,12 @@ class EventReader:
     _strangers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(AT_ONCE))
 
     def watch(self, schedules: Iterable[Overview]) -> None:
-        """Follow the events of these, and of no others."""
+        """Replace the set of watched schedules."""
         self._watched = {one.schedule: one for one in schedules}
         self._changed.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Start a polling task for each newly watched schedule. Runs until cancelled."""
         self._followed.clear()
         async with asyncio.TaskGroup() as readers:
             while True:
@@ -79,7 +79,7 @@ class EventReader:
 
 
 def _read_again(happened: Happened, block_s: float) -> BlockNumber:
-    """From this block on, since a reorg may have replaced it."""
+    """Return the first block of the next scan. It overlaps the last scan, because a reorg may have replaced blocks."""
     first = max(0, happened.through - REPLACEABLE.blocks(block_s))
     if len(happened.occurrences) > MANY:
         first = max(first, happened.occurrences[-MANY].at + 1)

@@ -1,7 +1,8 @@
-"""Payments of schedules of the first release, which owe this aggregator for what it has started for events.
+"""The aggregator job that collects reimbursements from first-release event schedules.
 
-They pay once operators have certified a result, if their owner has left them enough. The chain tells what was started
-and paid for: also what was mined after a restart, or while the endpoint was behind.
+These schedules reimburse a start only after operators have certified a result, and only if enough deposit remains.
+Outstanding payments are derived from on-chain logs, so they include transactions that were mined after a restart or
+while the RPC endpoint lagged.
 """
 
 import asyncio
@@ -21,14 +22,14 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
 MOST_UNPAID = 5
-"""Starts that a stranger's schedule of the first release may owe: its owner can withdraw the deposit first."""
+"""Maximum number of unpaid starts for a third party's first-release schedule, whose owner can withdraw the deposit."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True, eq=False)
 class OwedPayment:
-    """What a schedule may owe for one start."""
+    """The reimbursement that a schedule may owe for one start."""
 
     begun: Begun
     progress: Progress
@@ -37,7 +38,7 @@ class OwedPayment:
 
 @dataclass(eq=False, kw_only=True)
 class PaymentWork(Work[OwedPayment]):
-    """Every aggregator has its own starts paid, so nobody waits for a turn."""
+    """Claims this aggregator's reimbursements. Each aggregator claims its own, so there is no leader rotation."""
 
     at_once = 32
 
@@ -49,23 +50,23 @@ class PaymentWork(Work[OwedPayment]):
     _listed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def unpaid(self, schedule: Address) -> int:
-        """How many of the latest starts the schedule has not paid for, or will never pay for."""
+        """Count the recent starts that the schedule has not reimbursed."""
         return sum(one.begun.schedule == schedule and not one.is_paid for one in self.owed.values())
 
     def expect(self, schedule: Address, receipt: Receipt) -> None:
-        """The schedule owes for this start."""
+        """Record that the schedule owes a reimbursement for the start in `receipt`."""
         for one in receipt.events:
             if isinstance(one.event, WorkflowExecutionStarted):
                 begun = Begun(schedule, one.event.execution_id)
                 self.owed.setdefault(begun, OwedPayment(begun, Progress(self.now, PAYMENT)))
 
     def watch(self, schedules: Iterable[EventSchedule]) -> None:
-        """See what these owe now."""
+        """Set the schedules to watch, and trigger a refresh of their outstanding payments."""
         self._watched = tuple(schedules)
         self._listed.set()
 
     def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """What was started, and paid for."""
+        """Return the background task that reads starts and payments from the chain."""
         return (self._follow(),)
 
     async def _follow(self) -> None:
@@ -87,16 +88,16 @@ class PaymentWork(Work[OwedPayment]):
             one: self.owed.get(one) or OwedPayment(one, Progress(self.now, PAYMENT)) for one in unpaid
         }
         for owed in self.owed.values():
-            # A reorg may have taken a payment back: its event would be here otherwise.
+            # The payment has no `Paid` log, so a reorg may have removed it. Treat it as unpaid once its recheck is due.
             owed.is_paid = owed.is_paid and owed.progress.next_try > self.now
         self.news.set()
 
     def due(self) -> Iterable[OwedPayment]:
-        """All that is owed."""
+        """Return all outstanding payments."""
         return self.owed.values()
 
     async def do(self, one: OwedPayment) -> None:
-        """Call for the payment. Before there is a result, and where nothing is left, there is none to be had."""
+        """Claim a payment. Retry later if the execution has no result yet or the schedule cannot pay."""
         ready = await self.schedules.prepare_payment(one.begun, self.turns.me)
         if isinstance(ready, NotStarted) and not ready.is_over:
             one.progress.refused(self.now, ready.detail)

@@ -1,10 +1,10 @@
-"""Executions that schedules have due.
+"""The aggregator job that starts the executions that schedules have due.
 
-The contract knows what is due, and takes each start once. So nothing is remembered here but what was just tried: after
-a restart, a reorg or a lost transaction the contract still says that it is due.
+The schedule contracts determine what is due and accept each start only once, so this job keeps only retry state. After
+a restart, a reorg or a dropped transaction, the contract still reports the occurrence as due.
 
-Anybody may create schedules. So schedules with fixed times and those for events are read apart, and so are those of the
-workflows' creators and all others: whatever one read meets delays no other.
+Anyone can create schedules. To keep slow reads from delaying other schedules, the job polls time-based and event
+schedules separately, and also separates workflow creators' schedules from third-party schedules.
 """
 
 import asyncio
@@ -51,43 +51,43 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 LIST_EVERY_S = 30.0
-"""Between looks at how all schedules stand."""
+"""Maximum interval between refreshes of the schedule lists."""
 LIST_EVERY_POLLS = 30
-"""The same where the chain is asked more than once a second, as on a local network: there a new schedule is for now."""
+"""The list refresh interval in chain polls, which makes new schedules start quickly on a fast local network."""
 LEAST_LIST_S = 1.0
 LOOK_EVERY_S = 1.0
-"""At most, where there are several blocks a second: occurrences are due by the second."""
+"""Upper bound on the pause between checks for due occurrences. Occurrences have a resolution of one second."""
 LOOK_EVERY_POLLS = 20
 MOST_ASKED = 50
-"""Schedules that are asked at a time what they have due: each costs a request."""
+"""Maximum number of schedules queried per poll for a due occurrence. Each query costs one request."""
 LONGEST_REST_S = 3_600.0
-"""The longest pause for an owner whose starts fail on the chain, again and again."""
+"""Maximum backoff for an owner whose starts repeatedly revert on chain."""
 MISSED_LAST_S = 30.0
-"""How long it serves what a schedule has missed: for people alone."""
+"""Cache lifetime of a schedule's missed occurrences, which are used only for display."""
 MISSED_WITHIN = Span(4_000, 2_000)
-"""How far back missed occurrences are looked for."""
+"""How far back to search for missed occurrences."""
 PATIENCE_S = 0.5
-"""They wait for a page."""
+"""Timeout for reading missed occurrences. It is short because a console page is waiting for the result."""
 MOST_KEPT = 1_000
-"""Schedules of which that is remembered."""
+"""Maximum number of schedules whose missed occurrences are cached."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
 class MissedRuns:
-    """Occurrences that were skipped or missed, and why, for people."""
+    """Reads and caches skipped or missed occurrences and their causes, for display in the console."""
 
     schedules: Schedules
     refused: dict[Address, tuple[int, str]] = field(default_factory=dict)
-    """Each schedule's latest occurrence that could not be started, and why."""
+    """For each schedule, the time and error of the latest occurrence that could not be started."""
     _known: BoundedCache[Address, tuple[float, LeftOut | None]] = field(
         default_factory=lambda: BoundedCache(MOST_KEPT)
     )
-    """The latest ones, and when they were read."""
+    """For each schedule, the time of the last read and its result."""
 
     async def latest(self, schedule: Address, head: Block | None, block_s: float) -> LeftOut | None:
-        """Its latest occurrence, if that was skipped or missed and the endpoint says so at once."""
+        """Return the schedule's latest occurrence if it was skipped or missed. Falls back to the cache on timeout."""
         now = asyncio.get_running_loop().time()
         read_at, known = self._known.get(schedule, (-MISSED_LAST_S, None))
         if head is None or now < read_at + MISSED_LAST_S:
@@ -101,25 +101,25 @@ class MissedRuns:
         return known
 
     def _refusal_of(self, schedule: Address, missed: Run) -> str | None:
-        """Why it could not be started, if this node has tried."""
+        """Return the error that this node got when it tried to start the missed occurrence, or None."""
         at, refusal = self.refused.get(schedule, (0, ""))
         return refusal if missed.until is not None and missed.at <= at < missed.until else None
 
 
 @dataclass(frozen=True, slots=True)
 class Scheduled:
-    """A schedule as people see it."""
+    """A schedule's state as displayed in the console."""
 
     stands: Overview
     error: str
-    """Why what it has due is not started; empty if nothing is in the way."""
+    """The reason why the due occurrence has not started, or an empty string if nothing prevents it."""
     due: PossibleStart | None = None
-    """What it has due."""
+    """The first occurrence that is waiting to be started, if any."""
 
 
 @dataclass(eq=False, kw_only=True)
 class StartWork(Work[DueStart]):
-    """Owned by the event loop."""
+    """Polls schedules and starts their due occurrences. Must only be used from the event loop."""
 
     at_once = 64
     for_creators = 16
@@ -131,23 +131,25 @@ class StartWork(Work[DueStart]):
     payments: PaymentWork
     poll_interval_s: float
     head: Block | None = None
-    """The newest block, as far as it is known. Only a new one changes what is due."""
+    """The latest known head block. Due occurrences change only with a new block."""
     starts: DueStarts = field(default_factory=DueStarts)
     started: int = 0
-    """Occurrences, since the start."""
+    """The number of occurrences that this node has started since the process began."""
     timed: dict[Address, Overview] = field(default_factory=dict)
-    """Schedules with fixed times, as last seen."""
+    """The last known state of the time-based schedules."""
     for_events: dict[Address, Overview] = field(default_factory=dict)
     _lists: int = 0
-    """How often schedules were listed: what is new may have something due."""
+    """The number of list refreshes so far. A change triggers a poll, because a new schedule may already be due."""
     _unpaid: Rests = field(default_factory=lambda: Rests(START.first_s, START.longest_s))
-    """Schedules whose deposit does not pay for a start."""
+    """Backoff for schedules that cannot pay for a start."""
     _reverted: Rests = field(default_factory=lambda: Rests(START.first_s, LONGEST_REST_S))
-    """Owners whose starts succeeded when simulated, and then cost gas for nothing. Schedules of a workflow's creator
-    rest one by one."""
+    """Backoff after a start that passed simulation but reverted on chain.
+
+    The key is the owner for third-party schedules, and the schedule itself for schedules of a workflow's creator.
+    """
     _missed: MissedRuns = field(init=False)
     _told_debts: set[Address] = field(default_factory=set)
-    """Schedules that have to pay first, as the log says."""
+    """Schedules for which a warning about unpaid starts has already been logged."""
     _events: EventReader = field(init=False)
 
     def __post_init__(self) -> None:
@@ -156,14 +158,14 @@ class StartWork(Work[DueStart]):
             self.schedules, self.starts, self._next_look, self.news, lambda: self.turns.pace.block_s
         )
 
-    # ── What is due ───────────────────────────────────────────────────────────────────────────────────
+    # ── Polling for due occurrences ───────────────────────────────────────────────────────────────────
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Whoever reads schedules looks at each new block."""
+        """Record the new head block, which triggers the next poll of the schedules."""
         self.head = head.block
 
     def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """The contract's lists, and what each schedule has due."""
+        """Return the background tasks that refresh the schedule lists and poll for due occurrences."""
         return (
             self._list_timed(),
             self._list_for_events(),
@@ -211,7 +213,7 @@ class StartWork(Work[DueStart]):
         await asyncio.sleep(min(LIST_EVERY_S, max(LEAST_LIST_S, LIST_EVERY_POLLS * self.poll_interval_s)))
 
     async def _next_look(self, before: object = None) -> object:
-        """Wait until something may be due that was not `before`: at a new block, or after a new list."""
+        """Wait for a new block or list refresh since the token `before`, and return a new token."""
         if before is not None:
             await asyncio.sleep(min(LOOK_EVERY_S, LOOK_EVERY_POLLS * self.poll_interval_s))
         while self.head is not None and (self.head, self._lists) == before:
@@ -219,14 +221,14 @@ class StartWork(Work[DueStart]):
         return self.head, self._lists
 
     async def _follow_times(self, is_own: bool) -> None:
-        """The schedules of the workflows' creators, or all others."""
+        """Poll the time-based schedules of workflow creators, or those of third parties, for due occurrences."""
         look, turned = await self._next_look(), 0
         while True:
             now = None if self.head is None else self.head.timestamp
             known = sorted((one for one in self.timed.values() if one.is_own == is_own), key=claim)
             may_be = [one for one in known if _may_be_due(one, now)]
             idle = [one.schedule for one in known if not _may_be_due(one, now)]
-            # Many may have something due that can't be started.
+            # Rotate through the candidates, because many schedules may be due but unable to start.
             asked = (may_be[turned:] + may_be[:turned])[:MOST_ASKED]
             turned = (turned + MOST_ASKED) % len(may_be) if len(may_be) > MOST_ASKED else 0
             which = [one.schedule for one in asked]
@@ -240,34 +242,34 @@ class StartWork(Work[DueStart]):
                 self.news.set()
             look = await self._next_look(look)
 
-    # ── Starting it ───────────────────────────────────────────────────────────────────────────────────
+    # ── Starting executions ───────────────────────────────────────────────────────────────────────────
 
     def due(self) -> Iterable[DueStart]:
-        """All that is known, started or not: a reorg may take a start back."""
+        """Return all tracked occurrences, including started ones, because a reorg may undo a start."""
         return self.starts.all()
 
     def ready_at(self, one: DueStart) -> float:
-        """An event's transaction draws the aggregators' order, or schedule and time."""
+        """Return the time at which this node may start the occurrence, given backoff and the leader rotation."""
         schedule = one.occurrence.schedule
         rested = max(self._unpaid.until(schedule), self._reverted.until(self._answers_for(schedule)))
         return max(rested, self.turns.begins_at(one.progress, drawn_by(one.occurrence)))
 
     def group_of(self, one: DueStart) -> Hashable:
-        """None delays another."""
+        """Group by schedule, so that one schedule cannot starve another."""
         return one.occurrence.schedule
 
     def places_of(self, one: DueStart) -> float:
-        """One that pays later, or never, has few."""
+        """Return the schedule's concurrency limit, which is lower for schedules that reimburse late or never."""
         schedule = one.occurrence.schedule
         return MOST_UNPAID - self.payments.unpaid(schedule) if self._owes(schedule) else self.at_once
 
     def is_strangers(self, one: DueStart) -> bool:
-        """Does the schedule belong to anybody but its workflow's creator?"""
+        """Return True unless the schedule is known to be owned by its workflow's creator."""
         known = self.known(one.occurrence.schedule)
         return known is None or not known.is_own
 
     def _owes(self, schedule: Address) -> bool:
-        """Does it pay later, or never?"""
+        """Return True for a third party's first-release event schedule, which reimburses starts late or never."""
         one = self.known(schedule)
         return one is not None and one.awaits is not None and one.awaits.at_least is None and not one.is_own
 
@@ -276,7 +278,7 @@ class StartWork(Work[DueStart]):
         return schedule if one is None or one.is_own else one.owner
 
     async def do(self, one: DueStart) -> None:
-        """Simulate and send it."""
+        """Simulate the start and send it if the simulation succeeds."""
         occurrence, schedule = one.occurrence, one.occurrence.schedule
         try:
             ready = await self._prepare(occurrence)
@@ -286,7 +288,7 @@ class StartWork(Work[DueStart]):
             if self.stopping.is_set():
                 return
             if occurrence.event is not None and self.turns.me not in self.turns.listed:
-                # The contract pays those alone that the state machine lists.
+                # The contract reimburses only aggregators on the state machine's allowlist.
                 ready = replace(ready, is_paid=False)
             receipt = await self.send(ready)
         except RevertedError as error:
@@ -295,12 +297,13 @@ class StartWork(Work[DueStart]):
                 self._is_started(one, may_restart=occurrence.event is not None)
                 return
             if error.was_mined:
-                # Most often another aggregator was faster; but an owner can do so on purpose, at our cost.
+                # Usually another aggregator was faster, but an owner could also cause reverts on purpose to waste our
+                # gas.
                 self._reverted.failed(self._answers_for(schedule), self.now)
             raise
         except ChainError as error:
             if error.reason is Reason.STRANGERS_CAPPED:
-                # All that is due there would meet the same limit.
+                # Back off the whole schedule, because its other due occurrences would hit the same spending limit.
                 self._unpaid.failed(schedule, self.now)
             raise
         self.started += 1
@@ -339,18 +342,18 @@ class StartWork(Work[DueStart]):
             )
 
     def _is_started(self, one: DueStart, may_restart: bool) -> None:
-        """A reorg may take the start back, or the execution fail: so it is looked at again, each time later."""
+        """Mark the occurrence as started. It is rechecked with backoff, in case of a reorg or a failed execution."""
         one.may_restart = may_restart
         one.progress.done(self.now)
 
     def named(self, one: DueStart) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the log fields that identify the occurrence."""
         return {"schedule": str(one.occurrence.schedule), "occurrence": one.occurrence.at}
 
-    # ── For people ──────────────────────────────────────────────────────────────────────────────────────
+    # ── Status for the console and metrics ────────────────────────────────────────────────────────────
 
     def scheduled(self) -> tuple[Scheduled, ...]:
-        """All schedules: those of workflows' creators first, then by deposit."""
+        """Return the display state of all schedules: those of workflow creators first, then by deposit."""
         found = []
         for one in sorted(self.overview, key=claim):
             waiting = (
@@ -362,16 +365,16 @@ class StartWork(Work[DueStart]):
         return tuple(found)
 
     def known(self, schedule: Address) -> Overview | None:
-        """How a schedule stood at the last look."""
+        """Return the schedule's state as of the last poll, or None if the schedule is not served."""
         return self.timed.get(schedule) or self.for_events.get(schedule)
 
     @property
     def overview(self) -> tuple[Overview, ...]:
-        """All schedules, as last seen."""
+        """The last known state of all served schedules."""
         return *self.timed.values(), *self.for_events.values()
 
     def _debt(self, schedule: Address) -> str:
-        """Why a schedule that has not paid for its latest starts has to wait; empty if it need not."""
+        """Return the error for a schedule that is blocked by unpaid starts, or an empty string if it is not blocked."""
         unpaid = self.payments.unpaid(schedule)
         return starts_unpaid(unpaid) if unpaid >= MOST_UNPAID and self._owes(schedule) else ""
 
@@ -382,7 +385,7 @@ class StartWork(Work[DueStart]):
         return PossibleStart(now - int(self.now - one.progress.since), one.occurrence.at)
 
     async def left_out(self, schedule: Address) -> LeftOut | None:
-        """Its latest occurrence, if that was skipped or missed and the endpoint says so at once. For people."""
+        """Return the schedule's latest occurrence if it was skipped or missed, for display in the console."""
         return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
 
 
@@ -391,15 +394,18 @@ def _may_start(one: Overview) -> bool:
 
 
 def _may_be_due(one: Overview, now: int | None) -> bool:
-    """May the schedule have something due? `now`: None if it isn't known. A creator's own may also without a
-    deposit, so that the creator learns why it does not suffice."""
+    """Return True if the schedule may have a due occurrence at `now` (None if the chain time is unknown).
+
+    A creator's own schedule qualifies even without a deposit, so that the failed start tells the creator what is
+    missing.
+    """
     if not is_active(one) or one.next_at is None or not (one.is_own or _may_start(one)):
         return False
     return now is None or one.next_at <= now
 
 
 def drawn_by(occurrence: Occurrence) -> ExecutionId:
-    """What the order of aggregators follows from."""
+    """Return the seed of the occurrence's leader rotation: the event's transaction hash, or the schedule and time."""
     if occurrence.event is not None:
         return ExecutionId(occurrence.event.transaction_hash)
     moment = occurrence.at.to_bytes(WORD_BYTES - len(occurrence.schedule), "big")
