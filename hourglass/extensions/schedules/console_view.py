@@ -45,32 +45,32 @@ class SchedulePage:
 
 
 def schedule_page(
-    one: Scheduled, executions: Sequence[ExecutionState], now: ChainTime, before: LeftOut | None = None
+    scheduled: Scheduled, executions: Sequence[ExecutionState], now: ChainTime, before: LeftOut | None = None
 ) -> SchedulePage:
     """Build the view model of a schedule.
 
     `executions` are the executions that the schedule has started. `before` is its latest occurrence, if that was
     skipped or missed.
     """
-    found = standing(one.stands, now, one.due, one.error, before)
-    if one.stands.is_paused:
+    status = standing(scheduled.stands, now, scheduled.due, scheduled.error, before)
+    if scheduled.stands.is_paused:
         state = "paused"
-    elif not is_active(one.stands):
+    elif not is_active(scheduled.stands):
         state = "ended"
     else:
-        state = "runs" if found.cause is None else "needs attention"
+        state = "runs" if status.cause is None else "needs attention"
     runs = tuple(("0x" + run.execution_id.hex(), EXECUTIONS[run.status]) for run in executions[-SHOWN_RUNS:])
-    return SchedulePage(one.stands, state, found, runs)
+    return SchedulePage(scheduled.stands, state, status, runs)
 
 
-def with_names(one: Scheduled, known: Iterable[WorkflowDefinition]) -> Scheduled:
+def with_names(scheduled: Scheduled, known: Iterable[WorkflowDefinition]) -> Scheduled:
     """If the schedule is triggered by another workflow's results, add the workflow and phase names found in `known`."""
-    awaits = one.stands.awaits
+    awaits = scheduled.stands.awaits
     if awaits is None or not is_result(awaits.topics):
-        return one
+        return scheduled
     for definition in known:
         for phase in definition.phases:
             if name_topics(definition.name, phase.name) == awaits.topics[-2:]:
                 starts = in_words(awaits.emitter, awaits.topics, f"{definition.name}: {phase.name}")
-                return replace(one, stands=replace(one.stands, starts=starts))
-    return one
+                return replace(scheduled, stands=replace(scheduled.stands, starts=starts))
+    return scheduled

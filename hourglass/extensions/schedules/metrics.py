@@ -30,10 +30,16 @@ METRICS = (DUE, DRY, STARTED)
 
 def schedule_families(work: StartWork | None) -> Iterator[Family]:
     """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
-    pending = [] if work is None else [one for one in work.starts.all() if not one.is_started]
-    stuck = [one for one in pending if one.progress.error]
+    pending = [] if work is None else [start for start in work.starts.all() if not start.is_started]
+    stuck = [start for start in pending if start.progress.error]
     yield DUE.counted({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})
-    active = [one for one in (() if work is None else work.overview) if one.lasts_until and is_active(one)]
-    richest = sorted(active, key=lambda one: one.balance_wei, reverse=True)[:MAX_MEASURED]
-    yield DRY.counted({(str(one.schedule), str(one.owner)): one.lasts_until or 0 for one in richest})
+    active = [
+        overview
+        for overview in (() if work is None else work.overview)
+        if overview.lasts_until and is_active(overview)
+    ]
+    richest = sorted(active, key=lambda overview: overview.balance_wei, reverse=True)[:MAX_MEASURED]
+    yield DRY.counted(
+        {(str(overview.schedule), str(overview.owner)): overview.lasts_until or 0 for overview in richest}
+    )
     yield STARTED.one(0 if work is None else work.started)

@@ -45,8 +45,8 @@ def schedule_of(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedu
     cron = None if interval_s else Cron(*masks)
     when = f"{interval_s}s" if cron is None else str(cron)
     overlaps = Overlap(overlap)
-    found = Schedule(when, interval_s, cron, payload, overlaps, catch_up_s, first_at, ends_at, runs)
-    return creator, name, found
+    schedule = Schedule(when, interval_s, cron, payload, overlaps, catch_up_s, first_at, ends_at, runs)
+    return creator, name, schedule
 
 
 def creation_for_events(
@@ -72,8 +72,8 @@ def start(occurrence: Occurrence) -> bytes:
     event = occurrence.event
     if event is None:
         return load_contract("TimedSchedule").call("start")
-    told = event.transaction_hash, event.index, event.topics, event.data
-    return load_contract("EventSchedule").call("start", told)
+    event_fields = event.transaction_hash, event.index, event.topics, event.data
+    return load_contract("EventSchedule").call("start", event_fields)
 
 
 def restart(execution_id: ExecutionId) -> bytes:

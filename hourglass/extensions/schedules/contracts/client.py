@@ -115,7 +115,7 @@ class EvmSchedules(LoggedSchedules):
         if not for_events:
             return found
         # Only the first MAX_WATCHED schedules are watched, so the others do not need their minimum event value.
-        watched = [await self._with_least(one) for one in found[:MAX_WATCHED]]
+        watched = [await self._with_least(overview) for overview in found[:MAX_WATCHED]]
         return *watched, *found[MAX_WATCHED:]
 
     async def at_least(self, schedule: Address) -> int | None:
@@ -130,9 +130,11 @@ class EvmSchedules(LoggedSchedules):
                 self._least[schedule] = None
         return self._least.get(schedule)
 
-    async def _with_least(self, one: Overview) -> Overview:
-        assert one.awaits is not None
-        return replace(one, awaits=replace(one.awaits, at_least=await self.at_least(one.schedule)))
+    async def _with_least(self, overview: Overview) -> Overview:
+        assert overview.awaits is not None
+        return replace(
+            overview, awaits=replace(overview.awaits, at_least=await self.at_least(overview.schedule))
+        )
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
         """Simulate the start of an occurrence. Reject it if a disabled operator table would prevent certification."""
@@ -164,9 +166,9 @@ class EvmSchedules(LoggedSchedules):
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = await self.chain.fees()
-            dear = too_dear(fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule))
-            if dear is not None:
-                return dear
+            rejection = too_dear(fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule))
+            if rejection is not None:
+                return rejection
             gas = int(await self.chain.rpc.request("eth_estimateGas", transaction, "latest"), 16)
             # Simulate with a gas price, because at a price of zero the schedule would owe no reimbursement.
             price = fees.base_fee_wei * SPARE_PERCENT // 100 + fees.priority_fee_wei
@@ -181,7 +183,7 @@ class EvmSchedules(LoggedSchedules):
             return not_started(error.data)
         return StartOccurrence(schedule, data)
 
-    async def refused_at(self, which: Address, moment: int, sender: Address) -> str | None:
+    async def refused_at(self, schedule: Address, moment: int, sender: Address) -> str | None:
         """Simulate a time-based schedule's start at a past timestamp, and return the reason why it failed.
 
         Returns an empty string if the start would have succeeded, and None if the RPC endpoint cannot simulate it.
@@ -193,16 +195,16 @@ class EvmSchedules(LoggedSchedules):
             if block is None:
                 return None
             first, last = (middle, last) if block.timestamp <= moment else (first, BlockNumber(middle - 1))
-        call = {"from": str(sender), "to": str(which), "data": "0x" + _timed().call("start").hex()}
+        call = {"from": str(sender), "to": str(schedule), "data": "0x" + _timed().call("start").hex()}
         try:
             found = await self.chain.rpc.request("eth_getBlockByNumber", hex(first), False)
             price = int(found.get("baseFeePerGas") or "0x0", 16) + (await self.chain.fees()).priority_fee_wei
-            limits = await self.limits(which)
+            limits = await self.limits(schedule)
             await self.chain.rpc.request("eth_call", call | {"gasPrice": hex(price)}, hex(first))
         except RpcRefusedError as error:
             return not_started(error.data).detail if error.is_revert else None
-        dear = too_dear(price, limits)
-        return "" if dear is None else dear.detail
+        rejection = too_dear(price, limits)
+        return "" if rejection is None else rejection.detail
 
     async def overview(self) -> tuple[Overview, ...]:
         """Return the state of all time-based schedules, oldest first."""
@@ -212,15 +214,19 @@ class EvmSchedules(LoggedSchedules):
         """Return the state of the event schedules, including those without funds."""
         return await self._stand_all(await self._lists.all_for_events(), for_events=True)
 
-    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+    async def stand(self, addresses: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
         """Read the current state of the given schedules, including the due occurrence of time-based schedules."""
-        found = await self._stand_all(which, for_events)
+        found = await self._stand_all(addresses, for_events)
         if for_events:
             return found
         now = (await self.chain.head()).timestamp
-        may_be = [one.schedule for one in found if one.next_at is not None and one.next_at <= now]
-        due = dict(zip(may_be, await all_of(map(self._due_if_known, may_be)), strict=True))
-        return tuple(replace(one, due_at=due.get(one.schedule)) for one in found)
+        possibly_due = [
+            overview.schedule
+            for overview in found
+            if overview.next_at is not None and overview.next_at <= now
+        ]
+        due = dict(zip(possibly_due, await all_of(map(self._due_if_known, possibly_due)), strict=True))
+        return tuple(replace(overview, due_at=due.get(overview.schedule)) for overview in found)
 
     async def _due_if_known(self, schedule: Address) -> int | None:
         """Return the due occurrence, or None if nothing is due or reading it exceeds the endpoint's gas limit."""
@@ -231,53 +237,55 @@ class EvmSchedules(LoggedSchedules):
                 raise
             return None
 
-    async def _stand_all(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
-        return tuple(await _in_pages(partial(self._stand, for_events=for_events), which))
+    async def _stand_all(self, addresses: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
+        return tuple(await _in_pages(partial(self._stand, for_events=for_events), addresses))
 
-    async def _stand(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
+    async def _stand(self, addresses: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
-        if not which:
+        if not addresses:
             return ()
         now, fees = (await self.chain.head()).timestamp, await self.chain.fees()
         gas_price = fees.base_fee_wei + fees.priority_fee_wei
-        (found,) = await self._read("eventOverview" if for_events else "overview", list(map(str, which)))
+        (found,) = await self._read("eventOverview" if for_events else "overview", list(map(str, addresses)))
         convert = event_overview if for_events else timed_overview
         try:
-            return tuple(convert(one, now, gas_price) for one in found)
+            return tuple(convert(fields, now, gas_price) for fields in found)
         except NOT_UNDERSTOOD as error:
             raise ChainError(
                 Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
             ) from error
 
-    async def named(self, one: Overview) -> Overview:
+    async def named(self, overview: Overview) -> Overview:
         """Add the names of the workflow and phase whose results trigger the schedule."""
-        if one.awaits is None:
-            return one
-        return replace(one, starts=await described(self.chain, one.awaits.emitter, one.awaits.topics))
+        if overview.awaits is None:
+            return overview
+        return replace(
+            overview, starts=await described(self.chain, overview.awaits.emitter, overview.awaits.topics)
+        )
 
     async def owner_of(self, account: Address) -> Address:
         """Return a schedule's owner, or the account itself if it is not a schedule."""
         (owner,) = await self._read("ownerOf", str(account))
         return Address.parse(owner)
 
-    async def one(self, which: Address) -> Overview:
+    async def one(self, address: Address) -> Overview:
         """Return one schedule's state. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule."""
-        if await self.owner_of(which) == which:
+        if await self.owner_of(address) == address:
             raise ConfigError(
-                Reason.UNKNOWN_NAME, f"{which} is not a schedule of {self.chain.state_machine}."
+                Reason.UNKNOWN_NAME, f"{address} is not a schedule of {self.chain.state_machine}."
             )
-        for_events = await self.chain.schedule_since(which, await self.chain.head()) is not None
-        found = await self.stand((which,), for_events)
+        for_events = await self.chain.schedule_since(address, await self.chain.head()) is not None
+        found = await self.stand((address,), for_events)
         if not found:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED,
-                f"Reading the terms of {which} takes more gas than the endpoint allows.",
+                f"Reading the terms of {address} takes more gas than the endpoint allows.",
             )
         return await self._with_least(found[0]) if for_events else found[0]
 
-    async def due_at(self, which: Address) -> int | None:
+    async def due_at(self, schedule: Address) -> int | None:
         """Return the timestamp of a time-based schedule's due occurrence, or None if nothing is due."""
-        (found,) = await self._ask(which, "due")
+        (found,) = await self._ask(schedule, "due")
         return found or None
 
     async def runs(self, schedule: Address, since: BlockNumber | None = None) -> tuple[Run, ...]:
@@ -301,8 +309,8 @@ class EvmSchedules(LoggedSchedules):
         if first.topics[0] != _timed().topic("LimitsSet"):
             return False
         created = _factory().topic("ScheduleCreated")
-        together = await self.chain.logs_of(first.tx_hash)
-        return any(one.emitter == self.address and one.topics[0] == created for one in together)
+        transaction_logs = await self.chain.logs_of(first.tx_hash)
+        return any(entry.emitter == self.address and entry.topics[0] == created for entry in transaction_logs)
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
@@ -359,9 +367,9 @@ class EvmSchedules(LoggedSchedules):
     async def created_in(self, tx_hash: TxHash) -> Address:
         """Return the address of the schedule that a mined transaction created, read from its logs."""
         topic = _factory().topic("ScheduleCreated")
-        for one in await self.chain.logs_of(tx_hash):
-            if one.emitter == self.address and one.topics[0] == topic:
-                return Address(one.topics[1][-ADDRESS_BYTES:])
+        for entry in await self.chain.logs_of(tx_hash):
+            if entry.emitter == self.address and entry.topics[0] == topic:
+                return Address(entry.topics[1][-ADDRESS_BYTES:])
         raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} did not create a schedule.")
 
     async def newest_of(self, owner: Address, for_events: bool = False) -> Address:
@@ -391,8 +399,8 @@ class EvmSchedules(LoggedSchedules):
         return await _in_pages(listed, range(1, count + 1))
 
     async def _is_registered(self, creator: Address, workflow: str) -> bool:
-        where = self.chain.machine, self.chain.state_machine
-        (version,) = await self.chain.view(*where, "latestVersion", creator, workflow)
+        contract_and_address = self.chain.machine, self.chain.state_machine
+        (version,) = await self.chain.view(*contract_and_address, "latestVersion", creator, workflow)
         return bool(version)
 
     async def _read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
@@ -412,27 +420,27 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
     return EvmSchedules(chain, await chain.contract_beside("Schedules", config.schedules))
 
 
-async def _in_pages(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
+async def _in_pages(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]) -> list[U]:
     """Call `read` on one page of items at a time and concatenate the results."""
-    pages = [await _readable(read, which[first : first + PAGE]) for first in range(0, len(which), PAGE)]
-    return [one for page in pages for one in page]
+    pages = [await _readable(read, items[first : first + PAGE]) for first in range(0, len(items), PAGE)]
+    return [item for page in pages for item in page]
 
 
-async def _readable(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
+async def _readable(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]) -> list[U]:
     """Call `read`, bisecting the batch on failure so that only unreadable schedules are skipped.
 
     Anyone can create a schedule whose terms take more gas to read than the RPC endpoint allows.
     """
     try:
-        return list(await read(which))
+        return list(await read(items))
     except ChainError as error:
         if not is_too_much(error):
             raise
-        if len(which) == 1:
-            log.debug("a schedule is left out", schedule=str(which[0]), detail=error.detail)
+        if len(items) == 1:
+            log.debug("a schedule is left out", schedule=str(items[0]), detail=error.detail)
             return []
-    half = len(which) // 2
-    return await _readable(read, which[:half]) + await _readable(read, which[half:])
+    half = len(items) // 2
+    return await _readable(read, items[:half]) + await _readable(read, items[half:])
 
 
 def _factory() -> Contract:

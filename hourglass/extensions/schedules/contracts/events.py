@@ -122,20 +122,20 @@ class LoggedSchedules(ABC):
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_from(newest, waiting) if since is None else since
-        for one in waiting:
-            logs, last = await self._awaited(one, BlockNumber(max(earliest, one.since)), head)
+        for schedule in waiting:
+            logs, last = await self._awaited(schedule, BlockNumber(max(earliest, schedule.since)), head)
             through = min(through, last)
             by_transaction: dict[TxHash, list[ChainLog]] = {}
             for log in logs:
                 by_transaction.setdefault(log.tx_hash, []).append(log)
-            known = self._known.get(one.address, {})
-            self._known[one.address] = kept = {}
+            known = self._known.get(schedule.address, {})
+            self._known[schedule.address] = kept = {}
             for tx_hash, wanted in by_transaction.items():
                 kept[tx_hash] = all_logs = await self._all_of(tx_hash, wanted, known)
                 for index, log in enumerate(all_logs):
                     if log in wanted:
                         event = StartingEvent(log.emitter, tx_hash, index, logs[log], log.data)
-                        found.append(Occurrence(one.address, log.block, event))
+                        found.append(Occurrence(schedule.address, log.block, event))
         return Happened(through, tuple(found), earliest)
 
     async def _catch_up_from(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
@@ -146,15 +146,15 @@ class LoggedSchedules(ABC):
         """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
         contract, head = load_contract("EventSchedule"), await self.chain.head()
         first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
-        for one in waiting:
+        for schedule in waiting:
             started, paid = [], set()
-            for log in await self.logs(one.address, (None,), first, head.number):
+            for log in await self.logs(schedule.address, (None,), first, head.number):
                 match contract.event(list(log.topics), log.data):
-                    case "Started", {"executionId": execution_id, "starter": who} if who == starter:
+                    case "Started", {"executionId": execution_id, "starter": sender} if sender == starter:
                         started.append(ExecutionId(execution_id))
                     case "Paid", {"executionId": execution_id}:
                         paid.add(execution_id)
-            found += [Begun(one.address, which, which in paid) for which in started]
+            found += [Begun(schedule.address, started_id, started_id in paid) for started_id in started]
         return tuple(found)
 
     async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
@@ -162,34 +162,36 @@ class LoggedSchedules(ABC):
         return runs_in(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
 
     async def _awaited(
-        self, one: EventSchedule, first: BlockNumber, head: BlockNumber
+        self, schedule: EventSchedule, first: BlockNumber, head: BlockNumber
     ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
         """Scan for a schedule's events. Return each log with the topics to pass to `start`, and the last block scanned.
 
         Anyone can create a schedule for a very busy contract, so the scan stops after `MAX_EVENTS_PER_SCAN` events.
         """
-        tells = is_result(one.topics)
+        is_result_trigger = is_result(schedule.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
         while first <= head and len(found) < MANY:
-            last = BlockNumber(min(head, first + self._blocks.get(one.address, FIRST_BLOCKS) - 1))
-            logs = await self.logs(one.emitter, one.topics[:1] if tells else one.topics, first, last)
+            last = BlockNumber(min(head, first + self._blocks.get(schedule.address, FIRST_BLOCKS) - 1))
+            logs = await self.logs(
+                schedule.emitter, schedule.topics[:1] if is_result_trigger else schedule.topics, first, last
+            )
             blocks = (last - first + 1) * 2 if len(logs) < MANY // 4 else (last - first + 1) // 2
-            self._blocks[one.address] = min(max(1, blocks), MAX_RANGE)
+            self._blocks[schedule.address] = min(max(1, blocks), MAX_RANGE)
             first = BlockNumber(last + 1)
             for log in logs:
-                if not _reaches(one.at_least, log):
+                if not _reaches(schedule.at_least, log):
                     continue
-                topics = await self._topics_of(log) if tells else log.topics
-                if not tells or topics[LOGGED_TOPICS:] == one.topics[LOGGED_TOPICS:]:
+                topics = await self._topics_of(log) if is_result_trigger else log.topics
+                if not is_result_trigger or topics[LOGGED_TOPICS:] == schedule.topics[LOGGED_TOPICS:]:
                     found[log] = topics
         return found, BlockNumber(first - 1)
 
     async def _topics_of(self, result: ChainLog) -> tuple[bytes, ...]:
         """Return a result log's topics, extended with the result's workflow and phase."""
-        which = result.emitter, *result.topics
-        known = self._results.get(which) or (await with_origin(self.chain, result)).topics
+        cache_key = result.emitter, *result.topics
+        known = self._results.get(cache_key) or (await with_origin(self.chain, result)).topics
         if is_result(known):
-            self._results[which] = known
+            self._results[cache_key] = known
         return known
 
     async def _all_of(

@@ -37,12 +37,12 @@ class Pages:
 
     def next(self, count: int, size: int) -> list[int]:
         """Return the 1-based start index of each page to read in this poll, beginning with the last page."""
-        newest = max(1, count - size + 1)
-        others = -(-(newest - 1) // size)
-        now = min(others, MOST_PAGES - 1)
-        found = [1 + (self._turned + turn) % others * size for turn in range(now)]
-        self._turned = (self._turned + now) % max(1, others)
-        return [newest, *found] if count else []
+        last_page_start = max(1, count - size + 1)
+        other_pages = -(-(last_page_start - 1) // size)
+        page_count = min(other_pages, MOST_PAGES - 1)
+        found = [1 + (self._turned + offset) % other_pages * size for offset in range(page_count)]
+        self._turned = (self._turned + page_count) % max(1, other_pages)
+        return [last_page_start, *found] if count else []
 
 
 @dataclass(slots=True)
@@ -68,64 +68,66 @@ class ScheduleList:
 
     async def look(self) -> tuple[Overview, ...]:
         """Refresh the tracked schedules and return them, highest priority first. Raises `ChainError`."""
-        found = [one for one in await self.candidates() if self._looks >= self._unreadable.get(one, 0)]
+        found = [
+            address for address in await self.candidates() if self._looks >= self._unreadable.get(address, 0)
+        ]
         self._kept |= await self._states(list(dict.fromkeys([*self._kept, *found])))
         await self._check_workflows()
         self._looks += 1
         known = [
-            replace(one, is_registered=(one.creator, one.workflow) in self._registered)
-            for one in self._kept.values()
+            replace(overview, is_registered=(overview.creator, overview.workflow) in self._registered)
+            for overview in self._kept.values()
         ]
-        self._kept = {one.schedule: one for one in sorted(known, key=claim)[:MOST_KEPT]}
+        self._kept = {overview.schedule: overview for overview in sorted(known, key=claim)[:MOST_KEPT]}
         return tuple(self._kept.values())
 
     def workflow_of(self, schedule: Address) -> tuple[Address, str] | None:
         """Return the creator and name of a schedule's workflow, or None if the schedule is not tracked."""
-        one = self._kept.get(schedule)
-        return None if one is None else (one.creator, one.workflow)
+        overview = self._kept.get(schedule)
+        return None if overview is None else (overview.creator, overview.workflow)
 
-    async def _states(self, which: Sequence[Address]) -> dict[Address, Overview]:
+    async def _states(self, addresses: Sequence[Address]) -> dict[Address, Overview]:
         """Read the state of the schedules in adaptive batches, skipping only those that cannot be read.
 
         A schedule is unreadable if its terms take too much gas to read, or if a reorg has removed it.
         """
         found: dict[Address, Overview] = {}
         at = refused = 0
-        while at < len(which) and refused < MOST_REFUSED:
-            some = which[at : at + self._size]
+        while at < len(addresses) and refused < MOST_REFUSED:
+            batch = addresses[at : at + self._size]
             try:
-                found |= {one.schedule: one for one in await self.stand(some)}
+                found |= {overview.schedule: overview for overview in await self.stand(batch)}
             except ChainError as error:
                 if not is_too_much(error):
                     raise
                 refused += 1
-                if len(some) == 1:
-                    self._kept.pop(some[0], None)
-                    self._unreadable[some[0]] = self._looks + AGAIN_AFTER
+                if len(batch) == 1:
+                    self._kept.pop(batch[0], None)
+                    self._unreadable[batch[0]] = self._looks + AGAIN_AFTER
                     at += 1
-                self._size = max(1, len(some) // 4)
+                self._size = max(1, len(batch) // 4)
                 continue
-            at += len(some)
+            at += len(batch)
             self._size = min(2 * self._size, PAGE)
         return found
 
     async def _check_workflows(self) -> None:
         """Check which schedules refer to a registered workflow. The others cannot start anything, even if funded."""
         creators = {creator for creator, _ in self._registered}
-        named = dict.fromkeys((one.creator, one.workflow) for one in self._kept.values())
-        unknown = [one for one in named if one not in self._registered]
-        unknown.sort(key=lambda one: (one[0] not in creators, self._checked.get(one, -1)))
-        for one in unknown[:MOST_CHECKED]:
-            self._checked.pop(one, None)
-            if await self.is_registered(*one):
-                self._registered.add(one)
+        named = dict.fromkeys((overview.creator, overview.workflow) for overview in self._kept.values())
+        unknown = [workflow for workflow in named if workflow not in self._registered]
+        unknown.sort(key=lambda workflow: (workflow[0] not in creators, self._checked.get(workflow, -1)))
+        for workflow in unknown[:MOST_CHECKED]:
+            self._checked.pop(workflow, None)
+            if await self.is_registered(*workflow):
+                self._registered.add(workflow)
             else:
-                self._checked[one] = self._looks
+                self._checked[workflow] = self._looks
 
 
-def claim(one: Overview) -> tuple[bool, bool, int]:
+def claim(overview: Overview) -> tuple[bool, bool, int]:
     """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by deposit."""
-    return not one.is_own, not (one.can_pay and one.is_registered), -one.balance_wei
+    return not overview.is_own, not (overview.can_pay and overview.is_registered), -overview.balance_wei
 
 
 def is_too_much(error: ChainError) -> bool:

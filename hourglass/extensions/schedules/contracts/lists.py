@@ -61,7 +61,7 @@ class ContractLists(DeployedContract):
         if await self.has_pages():
             return await self._funded(self._timed.next(count, LONG_PAGE), for_events=False)
         pages = [await self.read("list", first, PAGE) for first in self._timed.next(count, PAGE)]
-        return [one for (page,) in pages for one in _addresses(page)]
+        return [address for (page,) in pages for address in _addresses(page)]
 
     async def for_events(self) -> Sequence[Address]:
         """Return the event schedules to examine in this poll."""
@@ -76,13 +76,13 @@ class ContractLists(DeployedContract):
         found = await self._whole()
         if found is None:
             await self._read_created()
-            made = self._created_for_events()
+            schedules = self._created_for_events()
         elif len(found) <= SHORT:
             return self.creations.cache(True, list(found))
         else:
-            made = [schedule for schedule, wei in found.items() if wei]
-        turns = self._for_events.next(len(made), PAGE)
-        return [one for first in turns for one in made[first - 1 : first - 1 + PAGE]]
+            schedules = [schedule for schedule, wei in found.items() if wei]
+        page_starts = self._for_events.next(len(schedules), PAGE)
+        return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE]]
 
     async def all_for_events(self) -> Sequence[Address]:
         """Return all event schedules, however many requests that takes. A very long list may omit unfunded schedules."""
@@ -99,25 +99,25 @@ class ContractLists(DeployedContract):
     async def _whole(self) -> dict[Address, int] | None:
         """Return every event schedule with its balance, or None if the list is too large for the RPC endpoint."""
         try:
-            made, balances = await self.read("forEvents")
+            schedules, balances = await self.read("forEvents")
         except ChainError as error:
             if not is_too_much(error):
                 raise
             return None
-        return dict(zip(made, balances, strict=True))
+        return dict(zip(schedules, balances, strict=True))
 
     async def _funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
         """Return the funded schedules on the pages that start at the indexes in `firsts`."""
         found: list[Address] = []
         for first in firsts:
-            some, _ = await self.read("funded", first, LONG_PAGE, for_events)
-            found += _addresses(some)
+            funded, _ = await self.read("funded", first, LONG_PAGE, for_events)
+            found += _addresses(funded)
         return found
 
     # ── Fallback for lists that are too large for one call ────────────────────────────────────────────
 
     def _created_for_events(self) -> list[Address]:
-        return [one for one in self._created if one not in self._with_times]
+        return [address for address in self._created if address not in self._with_times]
 
     async def _read_created(self) -> bool:
         """Continue scanning `ScheduleCreated` logs. Return True if the scan has reached the head block."""
@@ -129,7 +129,7 @@ class ContractLists(DeployedContract):
         await self._read_timed()
         async for start, logs in in_ranges(read, first, head, size=self._range):
             # Drop the entries from this block range, because a reorg may have removed them.
-            self._created = {one: block for one, block in self._created.items() if block < start}
+            self._created = {address: block for address, block in self._created.items() if block < start}
             self._created |= {Address(log.topics[1][-ADDRESS_BYTES:]): log.block for log in logs}
             self._read_to, pages = start, pages + 1
             if pages == MOST_PAGES:
@@ -149,4 +149,4 @@ class ContractLists(DeployedContract):
 
 
 def _addresses(found: Sequence[Address]) -> list[Address]:
-    return [one for one in found if one != ZERO_ADDRESS]
+    return [address for address in found if address != ZERO_ADDRESS]

@@ -17,9 +17,9 @@ LEAST_START_GAS = 100_000
 def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
     """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it cheaply."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
-    (per_day, most_for_gas, runs), spent = limits, spent_by(spending)
+    (per_day, max_gas_price, runs), spent = limits, spent_by(spending)
     creator, workflow, found = schedule_of(terms, runs)
-    price = min(gas_price_wei, most_for_gas)
+    price = min(gas_price_wei, max_gas_price)
     return Overview(
         schedule=schedule,
         owner=owner,

@@ -52,8 +52,8 @@ class EventRestarts:
         """Prepare a restart for an event that already has an execution, or return the reason not to. Raises
         `ChainError`.
         """
-        over = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
-        pending = replace(over, may_restart=True)
+        already_started = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+        pending = replace(already_started, may_restart=True)
         starts = await self._starts_since_event(chain, occurrence)
         latest = ExecutionId(starts[-1].topics[2]) if starts else await self._early_start(chain, occurrence)
         execution = None if latest is None else await chain.execution(latest)
@@ -62,7 +62,7 @@ class EventRestarts:
         is_early, paid = not starts, sum(map(_is_paid_for, starts))
         is_running = execution.status is ExecutionStatus.RUNNING
         if paid >= MOST_STARTS or not (is_running or await _deserves_restart(chain, execution, is_early)):
-            return replace(over, may_restart=is_running)
+            return replace(already_started, may_restart=is_running)
         if paid and execution.as_of < execution.started_at + FIRST_PAUSE_S * 10 ** (paid - 1):
             return pending
         # A running execution may be past its deadline: aggregators time out third parties' executions last.
@@ -101,14 +101,14 @@ class EventRestarts:
 
     async def _is_for(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
         """Return True if the `Started` log belongs to this occurrence's event. A transaction can emit many events."""
-        which, event = ExecutionId(started.topics[2]), occurrence.event
+        execution_id, event = ExecutionId(started.topics[2]), occurrence.event
         assert event is not None
-        if which not in self._events:
-            execution = await chain.execution(which)
+        if execution_id not in self._events:
+            execution = await chain.execution(execution_id)
             if execution is None:
                 return False
-            self._events[which] = event_in(execution.payload)
-        return self._events[which] == shortened(event)
+            self._events[execution_id] = event_in(execution.payload)
+        return self._events[execution_id] == shortened(event)
 
 
 def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:

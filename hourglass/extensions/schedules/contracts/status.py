@@ -70,7 +70,7 @@ def left_out(runs: Sequence[Run]) -> Run | None:
 
 
 def standing(
-    one: Overview,
+    schedule: Overview,
     now: int,
     due: PossibleStart | None = None,
     refusal: str = "",
@@ -80,55 +80,57 @@ def standing(
 
     `refusal` is the contract error that prevents a start, if any. `before` is the latest skipped or missed occurrence.
     """
-    found = _standing(one, now, due, refusal, before)
-    if not runs_dry(one, now) or found.cause is not None:
+    found = _standing(schedule, now, due, refusal, before)
+    if not runs_dry(schedule, now) or found.cause is not None:
         return found
-    deposit, until = ether(one.balance_wei), time(one.lasts_until or now)
+    deposit, until = ether(schedule.balance_wei), time(schedule.lasts_until or now)
     return ScheduleStatus(
         f"{found.sentence} Its deposit of {deposit} lasts until about {until}.",
         Reason.SCHEDULE_RUNS_DRY,
-        _add_to(one),
+        _add_to(schedule),
     )
 
 
-def runs_dry(one: Overview, now: int) -> bool:
+def runs_dry(schedule: Overview, now: int) -> bool:
     """Return True if the schedule is active and its deposit is estimated to run out within three days."""
-    return is_active(one) and one.lasts_until is not None and one.lasts_until <= now + WARN_S
+    return is_active(schedule) and schedule.lasts_until is not None and schedule.lasts_until <= now + WARN_S
 
 
-def is_active(one: Overview) -> bool:
+def is_active(schedule: Overview) -> bool:
     """Return True if the schedule is neither paused nor ended."""
-    has_runs = one.limits is None or one.limits.runs > 0
-    return has_runs and not one.is_paused and (one.is_for_events or one.next_at is not None)
+    has_runs = schedule.limits is None or schedule.limits.runs > 0
+    return has_runs and not schedule.is_paused and (schedule.is_for_events or schedule.next_at is not None)
 
 
 def _standing(
-    one: Overview, now: int, due: PossibleStart | None, refusal: str, before: LeftOut | None
+    schedule: Overview, now: int, due: PossibleStart | None, refusal: str, before: LeftOut | None
 ) -> ScheduleStatus:
-    name = f"The schedule of {one.workflow!r}"
-    if one.is_paused:
-        resumed = f"`hourglass schedule resume {one.schedule}` resumes it."
+    name = f"The schedule of {schedule.workflow!r}"
+    if schedule.is_paused:
+        resumed = f"`hourglass schedule resume {schedule.schedule}` resumes it."
         return ScheduleStatus(f"{name} is paused and will not start executions.", Reason.NOT_DUE, resumed)
-    if not is_active(one):
-        left = f"`hourglass schedule delete {one.schedule}` returns the rest of its deposit: {ether(one.balance_wei)}."
+    if not is_active(schedule):
+        left = f"`hourglass schedule delete {schedule.schedule}` returns the rest of its deposit: {ether(schedule.balance_wei)}."
         ended = f"{name} has ended and will not start any more executions."
-        return ScheduleStatus(ended, Reason.NOT_DUE, left if one.balance_wei else "")
-    if not refusal and not one.is_registered:
-        refusal = f"NoWorkflow({one.creator}, {one.workflow})"
+        return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
+    if not refusal and not schedule.is_registered:
+        refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
     if refusal:
-        found = explained(refusal, one)
-        what = "starts nothing" if due is None else f"has not started {due}"
-        return ScheduleStatus(f"{name} {what}: {found.sentence}.", found.cause, found.advice)
-    if one.balance_wei == 0:
+        found = explained(refusal, schedule)
+        problem = "starts nothing" if due is None else f"has not started {due}"
+        return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
+    if schedule.balance_wei == 0:
         return ScheduleStatus(
-            f"{name} has no deposit, so it cannot start executions.", Reason.SCHEDULE_UNPAID, _add_to(one)
+            f"{name} has no deposit, so it cannot start executions.",
+            Reason.SCHEDULE_UNPAID,
+            _add_to(schedule),
         )
-    if not one.can_pay:
-        poor = (
-            f"{name} cannot start executions: its deposit of {ether(one.balance_wei)} does not cover the cost "
+    if not schedule.can_pay:
+        underfunded = (
+            f"{name} cannot start executions: its deposit of {ether(schedule.balance_wei)} does not cover the cost "
             "of a start."
         )
-        return ScheduleStatus(poor, Reason.SCHEDULE_UNPAID, _add_to(one))
+        return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _add_to(schedule))
     if due is not None and now - due.since > PATIENCE_S:
         unserved = Reason.SCHEDULE_UNSERVED
         return ScheduleStatus(
@@ -138,71 +140,71 @@ def _standing(
         )
     if due is not None:
         return ScheduleStatus(f"{name} is about to start {due}.")
-    if one.next_at is not None and one.next_at < now - PATIENCE_S:
+    if schedule.next_at is not None and schedule.next_at < now - PATIENCE_S:
         unserved = Reason.SCHEDULE_UNSERVED
-        missed = f"{name} has missed the occurrence of {time(one.next_at)}: nobody started it in time."
+        missed = f"{name} has missed the occurrence of {time(schedule.next_at)}: nobody started it in time."
         return ScheduleStatus(missed, unserved, unserved.advice)
-    waits = f"{name} waits for {_next(one)}"
+    waiting_sentence = f"{name} waits for {_next(schedule)}"
     if before is not None:
-        return _left_out(one, waits, before)
-    if one.awaits is not None and one.awaits.at_least is None and not one.is_own:
+        return _left_out(schedule, waiting_sentence, before)
+    if schedule.awaits is not None and schedule.awaits.at_least is None and not schedule.is_own:
         later = (
             "This schedule reimburses a start only after a result, so aggregators limit its concurrent "
             "executions."
         )
-        return ScheduleStatus(f"{waits}. {later}", Reason.SCHEDULE_UNPAID, MAKE_AGAIN)
-    return ScheduleStatus(f"{waits}.")
+        return ScheduleStatus(f"{waiting_sentence}. {later}", Reason.SCHEDULE_UNPAID, MAKE_AGAIN)
+    return ScheduleStatus(f"{waiting_sentence}.")
 
 
-def _left_out(one: Overview, waits: str, before: LeftOut) -> ScheduleStatus:
+def _left_out(schedule: Overview, waiting_sentence: str, before: LeftOut) -> ScheduleStatus:
     run = before.run
     if run.execution_id is not None:
         execution = f"0x{run.execution_id.hex()}"
         return ScheduleStatus(
-            f"{waits}; the occurrence of {time(run.at)} was skipped because execution {execution} was still running.",
+            f"{waiting_sentence}; the occurrence of {time(run.at)} was skipped because execution {execution} was still running.",
             Reason.NOT_DUE,
             f'`hourglass why {execution}` explains the delay. Set `overlap` to "wait" or "start" to avoid skipping '
             "occurrences.",
         )
-    why = ScheduleStatus("nobody started it in time", Reason.SCHEDULE_UNSERVED)
+    cause = ScheduleStatus("nobody started it in time", Reason.SCHEDULE_UNSERVED)
     if before.refusal:
-        why = explained(before.refusal, one)
+        cause = explained(before.refusal, schedule)
     elif before.refusal is not None:
-        why = ScheduleStatus("it could have been started, but no aggregator did", Reason.SCHEDULE_UNSERVED)
+        cause = ScheduleStatus("it could have been started, but no aggregator did", Reason.SCHEDULE_UNSERVED)
     span = f"from {time(run.at)} until {time((run.until or run.at) - 1)}"
     return ScheduleStatus(
-        f"{waits}; the occurrences {span} were missed: {why.sentence}.",
-        why.cause,
+        f"{waiting_sentence}; the occurrences {span} were missed: {cause.sentence}.",
+        cause.cause,
         'Set `catch_up`, for example to "6h", to start missed occurrences late.',
     )
 
 
-def _next(one: Overview) -> str:
-    if one.is_for_events:
-        return f"the next {one.starts}"
-    return "its next occurrence" + (f", at {time(one.next_at)}" if one.next_at else "")
+def _next(schedule: Overview) -> str:
+    if schedule.is_for_events:
+        return f"the next {schedule.starts}"
+    return "its next occurrence" + (f", at {time(schedule.next_at)}" if schedule.next_at else "")
 
 
-def explained(refusal: str, one: Overview) -> ScheduleStatus:
+def explained(refusal: str, schedule: Overview) -> ScheduleStatus:
     """Convert a contract error to a sentence fragment, a reason code and advice."""
     matched = REFUSAL.fullmatch(refusal)
     name, fields = (matched[1], matched[2].split(", ", 1)) if matched else (refusal, [])
-    limit = f"`hourglass schedule limit {one.schedule}"
+    limit = f"`hourglass schedule limit {schedule.schedule}"
     match name, fields:
         case "DepositTooSmall", [needed, left]:
             costs = f"a start costs {ether(int(needed))}, but its deposit holds {ether(int(left))}"
-            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _add_to(one))
-        case "DailyLimitReached", [most, wanted]:
+            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _add_to(schedule))
+        case "DailyLimitReached", [maximum, wanted]:
             return ScheduleStatus(
-                f"its daily limit is {ether(int(most))}, and another start would raise today's spending to "
+                f"its daily limit is {ether(int(maximum))}, and another start would raise today's spending to "
                 f"{ether(int(wanted))}",
                 Reason.SCHEDULE_UNPAID,
                 f"The schedule resumes tomorrow (UTC). To raise the limit, run {limit} --per-day …`.",
             )
-        case "GasTooDear", [price, most]:
-            dear, limited = int(price) / WEI_PER_GWEI, int(most) / WEI_PER_GWEI
+        case "GasTooDear", [price, maximum]:
+            price_gwei, limit_gwei = int(price) / WEI_PER_GWEI, int(maximum) / WEI_PER_GWEI
             return ScheduleStatus(
-                f"the gas price is {dear:g} gwei, but the schedule pays at most {limited:g} gwei",
+                f"the gas price is {price_gwei:g} gwei, but the schedule pays at most {limit_gwei:g} gwei",
                 Reason.SCHEDULE_UNPAID,
                 f"The schedule resumes when the gas price falls. To raise the limit, run {limit} --max-gas-price …`.",
             )
@@ -238,9 +240,9 @@ def time(at: int) -> str:
 
 def ether(wei: int) -> str:
     """Format an amount of wei as ether, rounded down to four significant digits."""
-    unsaid = 10 ** max(0, len(str(wei)) - DIGITS)
-    return ETHER.shown(wei // unsaid * unsaid)
+    precision = 10 ** max(0, len(str(wei)) - DIGITS)
+    return ETHER.shown(wei // precision * precision)
 
 
-def _add_to(one: Overview) -> str:
-    return f"Add funds with `hourglass schedule deposit {one.schedule} ETHER`."
+def _add_to(schedule: Overview) -> str:
+    return f"Add funds with `hourglass schedule deposit {schedule.schedule} ETHER`."

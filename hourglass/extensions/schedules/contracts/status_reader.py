@@ -31,52 +31,57 @@ class Found:
     standing: ScheduleStatus
 
 
-async def inquire(schedules: EvmSchedules, which: Address, deliveries: EvmDeliveries | None = None) -> Found:
+async def inquire(
+    schedules: EvmSchedules, address: Address, deliveries: EvmDeliveries | None = None
+) -> Found:
     """Read and diagnose a schedule. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule.
 
     `deliveries` is the contract that records which starters a workflow's creator trusts.
     """
-    one, runs = await schedules.named(await schedules.one(which)), await schedules.latest_runs(which, RUNS)
+    overview, runs = (
+        await schedules.named(await schedules.one(address)),
+        await schedules.latest_runs(address, RUNS),
+    )
     now = (await schedules.chain.head()).timestamp
-    if await schedules.chain.latest_workflow(one.creator, one.workflow) is None:
-        missing = f"NoWorkflow({one.creator}, {one.workflow})"
-        return Found(one, runs, standing(one, now, refusal=missing))
+    if await schedules.chain.latest_workflow(overview.creator, overview.workflow) is None:
+        missing = f"NoWorkflow({overview.creator}, {overview.workflow})"
+        return Found(overview, runs, standing(overview, now, refusal=missing))
     # Simulate from a funded account, because the endpoint rejects unfunded senders before it runs the call.
-    sender = next(iter(await schedules.aggregators()), one.owner)
-    occurrence, due = await _due(schedules, one, now)
-    if occurrence is not None and not one.is_paused:
+    sender = next(iter(await schedules.aggregators()), overview.owner)
+    occurrence, due = await _due(schedules, overview, now)
+    if occurrence is not None and not overview.is_paused:
         authorization = Authorization(schedules.chain, EvmInitiators(schedules.chain, deliveries, schedules))
-        if (rejection := await check_upstream(authorization, one.creator, occurrence)) is not None:
-            status = standing(one, now)
+        if (rejection := await check_upstream(authorization, overview.creator, occurrence)) is not None:
+            status = standing(overview, now)
             if status.cause is None:
                 sentence = (
                     f"{status.sentence} The latest event will not start an execution. {rejection.detail}"
                 )
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
-            return Found(one, runs, status)
+            return Found(overview, runs, status)
         ready = await schedules.prepare(occurrence, sender)
         if not isinstance(ready, NotStarted):
-            return Found(one, runs, standing(one, now, due))
+            return Found(overview, runs, standing(overview, now, due))
         if not ready.is_over:
-            return Found(one, runs, standing(one, now, due, ready.detail))
-    missed = None if one.is_for_events else left_out(runs)
+            return Found(overview, runs, standing(overview, now, due, ready.detail))
+    missed = None if overview.is_for_events else left_out(runs)
     if missed is None:
-        return Found(one, runs, standing(one, now))
-    refusal = None if missed.until is None else await schedules.refused_at(which, missed.until - 1, sender)
-    return Found(one, runs, standing(one, now, before=LeftOut(missed, refusal)))
+        return Found(overview, runs, standing(overview, now))
+    refusal = None if missed.until is None else await schedules.refused_at(address, missed.until - 1, sender)
+    return Found(overview, runs, standing(overview, now, before=LeftOut(missed, refusal)))
 
 
 async def _due(
-    schedules: EvmSchedules, one: Overview, now: int
+    schedules: EvmSchedules, overview: Overview, now: int
 ) -> tuple[Occurrence | None, PossibleStart | None]:
     """Return the latest occurrence that may still need to be started, or `(None, None)`."""
-    if one.awaits is not None:
-        happened = await schedules.happened((one.awaits,), None)
+    if overview.awaits is not None:
+        happened = await schedules.happened((overview.awaits,), None)
         if not happened.occurrences:
             return None, None
         latest = happened.occurrences[-1]
         block = await schedules.chain.block(BlockNumber(latest.at))
         return latest, PossibleStart(now if block is None else block.timestamp, latest.at)
     # The contract reports nothing as due while it waits for the previous execution, so fall back to `next_at`.
-    at = await schedules.due_at(one.schedule) or one.next_at
-    return (None, None) if at is None or at > now else (Occurrence(one.schedule, at), PossibleStart(at))
+    at = await schedules.due_at(overview.schedule) or overview.next_at
+    return (None, None) if at is None or at > now else (Occurrence(overview.schedule, at), PossibleStart(at))

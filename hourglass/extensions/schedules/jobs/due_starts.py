@@ -41,23 +41,23 @@ class DueStarts:
 
     def all(self) -> Iterator[DueStart]:
         """Iterate over all tracked occurrences, whether started or not."""
-        return (one for some in self.by_schedule.values() for one in some.values())
+        return (start for starts in self.by_schedule.values() for start in starts.values())
 
     def waiting(self, schedule: Address) -> int:
         """Count the schedule's occurrences that have not been started."""
-        return sum(not one.is_started for one in self.by_schedule.get(schedule, {}).values())
+        return sum(not start.is_started for start in self.by_schedule.get(schedule, {}).values())
 
-    def take_times(self, which: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
+    def take_times(self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
         """Replace the due occurrence of each given time-based schedule, keeping starts that are in flight.
 
         Returns True if any of these schedules has a tracked occurrence.
         """
-        due_at, has_any = {one.schedule: one for one in due}, False
-        for schedule in which:
+        due_at, has_any = {occurrence.schedule: occurrence for occurrence in due}, False
+        for schedule in schedules:
             known = self.by_schedule.pop(schedule, {})
-            found = {one: start for one, start in known.items() if start.progress.is_under_way}
-            if (one := due_at.get(schedule)) is not None:
-                found[one] = known.get(one) or DueStart(one, Progress(now, START))
+            found = {occurrence: start for occurrence, start in known.items() if start.progress.is_under_way}
+            if (occurrence := due_at.get(schedule)) is not None:
+                found[occurrence] = known.get(occurrence) or DueStart(occurrence, Progress(now, START))
             if found:
                 self.by_schedule[schedule], has_any = found, True
         return has_any
@@ -73,21 +73,31 @@ class DueStarts:
         """
         known, found = self.by_schedule.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
         kept = {
-            one: start
-            for one, start in known.items()
+            occurrence: start
+            for occurrence, start in known.items()
             if start.progress.is_under_way
-            or one in found
-            or (one.at >= schedule.since and not first <= one.at <= happened.through and not start.is_settled)
+            or occurrence in found
+            or (
+                occurrence.at >= schedule.since
+                and not first <= occurrence.at <= happened.through
+                and not start.is_settled
+            )
         }
-        over = [one for one, start in kept.items() if start.is_started and one not in found]
-        for one in over[:-MOST_FOLLOWED]:
-            del kept[one]
-        if kept := kept | {one: DueStart(one, Progress(now, START)) for one in found if one not in kept}:
+        started_earlier = [
+            occurrence for occurrence, start in kept.items() if start.is_started and occurrence not in found
+        ]
+        for occurrence in started_earlier[:-MOST_FOLLOWED]:
+            del kept[occurrence]
+        if kept := kept | {
+            occurrence: DueStart(occurrence, Progress(now, START))
+            for occurrence in found
+            if occurrence not in kept
+        }:
             self.by_schedule[schedule.address] = kept
         return bool(kept)
 
     def keep(self, schedules: Collection[Address]) -> None:
         """Drop the occurrences of all schedules that are not in `schedules`, unless a start is in flight."""
-        for gone in self.by_schedule.keys() - schedules:
-            if not any(one.progress.is_under_way for one in self.by_schedule[gone].values()):
-                del self.by_schedule[gone]
+        for removed in self.by_schedule.keys() - schedules:
+            if not any(start.progress.is_under_way for start in self.by_schedule[removed].values()):
+                del self.by_schedule[removed]

@@ -42,7 +42,7 @@ class EventReader:
 
     def watch(self, schedules: Iterable[Overview]) -> None:
         """Replace the set of watched schedules."""
-        self._watched = {one.schedule: one for one in schedules}
+        self._watched = {overview.schedule: overview for overview in schedules}
         self._changed.set()
 
     async def run(self) -> None:
@@ -59,23 +59,25 @@ class EventReader:
 
     async def _follow(self, schedule: Address) -> None:
         since: BlockNumber | None = None
-        look = await self.next_look(None)
-        while (one := self._watched.get(schedule)) is not None:
-            assert one.awaits is not None
+        poll_token = await self.next_look(None)
+        while (overview := self._watched.get(schedule)) is not None:
+            assert overview.awaits is not None
             if self.starts.waiting(schedule) < MOST_WAITING:
-                read = partial(self._read, one, since)
+                read = partial(self._read, overview, since)
                 happened = await insist(read, what="events for schedules", schedule=str(schedule))
                 first = happened.first if since is None else since
-                if self.starts.take_events(one.awaits, first, happened, asyncio.get_running_loop().time()):
+                if self.starts.take_events(
+                    overview.awaits, first, happened, asyncio.get_running_loop().time()
+                ):
                     self.news.set()
                 since = _read_again(happened, self.block_s())
-            look = await self.next_look(look)
+            poll_token = await self.next_look(poll_token)
         self._followed.discard(schedule)
 
-    async def _read(self, one: Overview, since: BlockNumber | None) -> Happened:
-        assert one.awaits is not None
-        async with nullcontext() if one.is_own else self._strangers:
-            return await self.schedules.happened((one.awaits,), since)
+    async def _read(self, overview: Overview, since: BlockNumber | None) -> Happened:
+        assert overview.awaits is not None
+        async with nullcontext() if overview.is_own else self._strangers:
+            return await self.schedules.happened((overview.awaits,), since)
 
 
 def _read_again(happened: Happened, block_s: float) -> BlockNumber:

@@ -51,13 +51,15 @@ class PaymentWork(Work[OwedPayment]):
 
     def unpaid(self, schedule: Address) -> int:
         """Count the recent starts that the schedule has not reimbursed."""
-        return sum(one.begun.schedule == schedule and not one.is_paid for one in self.owed.values())
+        return sum(
+            payment.begun.schedule == schedule and not payment.is_paid for payment in self.owed.values()
+        )
 
     def expect(self, schedule: Address, receipt: Receipt) -> None:
         """Record that the schedule owes a reimbursement for the start in `receipt`."""
-        for one in receipt.events:
-            if isinstance(one.event, WorkflowExecutionStarted):
-                begun = Begun(schedule, one.event.execution_id)
+        for logged in receipt.events:
+            if isinstance(logged.event, WorkflowExecutionStarted):
+                begun = Begun(schedule, logged.event.execution_id)
                 self.owed.setdefault(begun, OwedPayment(begun, Progress(self.now, PAYMENT)))
 
     def watch(self, schedules: Iterable[EventSchedule]) -> None:
@@ -82,10 +84,15 @@ class PaymentWork(Work[OwedPayment]):
         except ChainError as error:
             log.debug("schedules are asked for payments later", reason=error.reason.code, detail=error.detail)
             return
-        kept = {one: owed for one, owed in self.owed.items() if not owed.progress.looks and one not in begun}
-        unpaid = (one for one in begun if not one.is_paid)
+        kept = {
+            started: owed
+            for started, owed in self.owed.items()
+            if not owed.progress.looks and started not in begun
+        }
+        unpaid = (started for started in begun if not started.is_paid)
         self.owed = kept | {
-            one: self.owed.get(one) or OwedPayment(one, Progress(self.now, PAYMENT)) for one in unpaid
+            started: self.owed.get(started) or OwedPayment(started, Progress(self.now, PAYMENT))
+            for started in unpaid
         }
         for owed in self.owed.values():
             # The payment has no `Paid` log, so a reorg may have removed it. Treat it as unpaid once its recheck is due.
@@ -96,13 +103,13 @@ class PaymentWork(Work[OwedPayment]):
         """Return all outstanding payments."""
         return self.owed.values()
 
-    async def do(self, one: OwedPayment) -> None:
+    async def do(self, payment: OwedPayment) -> None:
         """Claim a payment. Retry later if the execution has no result yet or the schedule cannot pay."""
-        ready = await self.schedules.prepare_payment(one.begun, self.turns.me)
+        ready = await self.schedules.prepare_payment(payment.begun, self.turns.me)
         if isinstance(ready, NotStarted) and not ready.is_over:
-            one.progress.refused(self.now, ready.detail)
+            payment.progress.refused(self.now, ready.detail)
             return
         if not isinstance(ready, NotStarted) and not self.stopping.is_set():
             await self.send(ready)
-            one.is_paid = True
-        one.progress.done(self.now)
+            payment.is_paid = True
+        payment.progress.done(self.now)

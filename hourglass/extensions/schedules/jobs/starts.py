@@ -177,7 +177,7 @@ class StartWork(Work[DueStart]):
     async def _list_timed(self) -> None:
         while True:
             listed = await insist(partial(self.schedules.served, for_events=False), what="schedules")
-            self.timed = {one.schedule: one for one in listed}
+            self.timed = {overview.schedule: overview for overview in listed}
             await self._listed()
 
     async def _list_for_events(self) -> None:
@@ -185,17 +185,27 @@ class StartWork(Work[DueStart]):
             listed = await insist(
                 partial(self.schedules.served, for_events=True), what="schedules for events"
             )
-            self.for_events = {one.schedule: one for one in listed}
-            active = [one for one in listed if is_active(one) and (one.is_own or _may_start(one))]
-            watched = [one for one in sorted(active, key=claim)[:MAX_WATCHED] if one.balance_wei]
+            self.for_events = {overview.schedule: overview for overview in listed}
+            active = [
+                overview
+                for overview in listed
+                if is_active(overview) and (overview.is_own or _may_start(overview))
+            ]
+            watched = [
+                overview for overview in sorted(active, key=claim)[:MAX_WATCHED] if overview.balance_wei
+            ]
             self._events.watch(watched)
-            owing = [one.awaits for one in watched if one.awaits is not None and one.awaits.at_least is None]
+            owing = [
+                overview.awaits
+                for overview in watched
+                if overview.awaits is not None and overview.awaits.at_least is None
+            ]
             self.payments.watch(owing)
             self._tell_debts(watched)
             await self._listed()
 
     def _tell_debts(self, watched: Iterable[Overview]) -> None:
-        owing = {one.schedule: debt for one in watched if (debt := self._debt(one.schedule))}
+        owing = {overview.schedule: debt for overview in watched if (debt := self._debt(overview.schedule))}
         for schedule, debt in owing.items():
             if schedule not in self._told_debts:
                 log.warning(
@@ -222,25 +232,33 @@ class StartWork(Work[DueStart]):
 
     async def _follow_times(self, is_own: bool) -> None:
         """Poll the time-based schedules of workflow creators, or those of third parties, for due occurrences."""
-        look, turned = await self._next_look(), 0
+        poll_token, offset = await self._next_look(), 0
         while True:
             now = None if self.head is None else self.head.timestamp
-            known = sorted((one for one in self.timed.values() if one.is_own == is_own), key=claim)
-            may_be = [one for one in known if _may_be_due(one, now)]
-            idle = [one.schedule for one in known if not _may_be_due(one, now)]
+            known = sorted(
+                (overview for overview in self.timed.values() if overview.is_own == is_own), key=claim
+            )
+            candidates = [overview for overview in known if _may_be_due(overview, now)]
+            idle = [overview.schedule for overview in known if not _may_be_due(overview, now)]
             # Rotate through the candidates, because many schedules may be due but unable to start.
-            asked = (may_be[turned:] + may_be[:turned])[:MOST_ASKED]
-            turned = (turned + MOST_ASKED) % len(may_be) if len(may_be) > MOST_ASKED else 0
-            which = [one.schedule for one in asked]
-            found = await insist(partial(self.schedules.stand, which), what="schedules") if which else ()
-            for one in found:
-                if one.schedule in self.timed:
-                    before = self.timed[one.schedule]
-                    self.timed[one.schedule] = replace(one, is_registered=before.is_registered)
-            due = [Occurrence(one.schedule, one.due_at) for one in found if one.due_at is not None]
-            if self.starts.take_times([*which, *idle], due, self.now):
+            batch = (candidates[offset:] + candidates[:offset])[:MOST_ASKED]
+            offset = (offset + MOST_ASKED) % len(candidates) if len(candidates) > MOST_ASKED else 0
+            addresses = [overview.schedule for overview in batch]
+            found = (
+                await insist(partial(self.schedules.stand, addresses), what="schedules") if addresses else ()
+            )
+            for overview in found:
+                if overview.schedule in self.timed:
+                    before = self.timed[overview.schedule]
+                    self.timed[overview.schedule] = replace(overview, is_registered=before.is_registered)
+            due = [
+                Occurrence(overview.schedule, overview.due_at)
+                for overview in found
+                if overview.due_at is not None
+            ]
+            if self.starts.take_times([*addresses, *idle], due, self.now):
                 self.news.set()
-            look = await self._next_look(look)
+            poll_token = await self._next_look(poll_token)
 
     # ── Starting executions ───────────────────────────────────────────────────────────────────────────
 
@@ -248,42 +266,47 @@ class StartWork(Work[DueStart]):
         """Return all tracked occurrences, including started ones, because a reorg may undo a start."""
         return self.starts.all()
 
-    def ready_at(self, one: DueStart) -> float:
+    def ready_at(self, start: DueStart) -> float:
         """Return the time at which this node may start the occurrence, given backoff and the leader rotation."""
-        schedule = one.occurrence.schedule
-        rested = max(self._unpaid.until(schedule), self._reverted.until(self._answers_for(schedule)))
-        return max(rested, self.turns.begins_at(one.progress, drawn_by(one.occurrence)))
+        schedule = start.occurrence.schedule
+        backoff_until = max(self._unpaid.until(schedule), self._reverted.until(self._answers_for(schedule)))
+        return max(backoff_until, self.turns.begins_at(start.progress, drawn_by(start.occurrence)))
 
-    def group_of(self, one: DueStart) -> Hashable:
+    def group_of(self, start: DueStart) -> Hashable:
         """Group by schedule, so that one schedule cannot starve another."""
-        return one.occurrence.schedule
+        return start.occurrence.schedule
 
-    def places_of(self, one: DueStart) -> float:
+    def places_of(self, start: DueStart) -> float:
         """Return the schedule's concurrency limit, which is lower for schedules that reimburse late or never."""
-        schedule = one.occurrence.schedule
+        schedule = start.occurrence.schedule
         return MOST_UNPAID - self.payments.unpaid(schedule) if self._owes(schedule) else self.at_once
 
-    def is_strangers(self, one: DueStart) -> bool:
+    def is_strangers(self, start: DueStart) -> bool:
         """Return True unless the schedule is known to be owned by its workflow's creator."""
-        known = self.known(one.occurrence.schedule)
+        known = self.known(start.occurrence.schedule)
         return known is None or not known.is_own
 
     def _owes(self, schedule: Address) -> bool:
         """Return True for a third party's first-release event schedule, which reimburses starts late or never."""
-        one = self.known(schedule)
-        return one is not None and one.awaits is not None and one.awaits.at_least is None and not one.is_own
+        overview = self.known(schedule)
+        return (
+            overview is not None
+            and overview.awaits is not None
+            and overview.awaits.at_least is None
+            and not overview.is_own
+        )
 
     def _answers_for(self, schedule: Address) -> Address:
-        one = self.known(schedule)
-        return schedule if one is None or one.is_own else one.owner
+        overview = self.known(schedule)
+        return schedule if overview is None or overview.is_own else overview.owner
 
-    async def do(self, one: DueStart) -> None:
+    async def do(self, start: DueStart) -> None:
         """Simulate the start and send it if the simulation succeeds."""
-        occurrence, schedule = one.occurrence, one.occurrence.schedule
+        occurrence, schedule = start.occurrence, start.occurrence.schedule
         try:
             ready = await self._prepare(occurrence)
             if isinstance(ready, NotStarted):
-                self._not_started(one, ready)
+                self._not_started(start, ready)
                 return
             if self.stopping.is_set():
                 return
@@ -294,7 +317,7 @@ class StartWork(Work[DueStart]):
         except RevertedError as error:
             if not error.was_mined and error.error_name in OVER:
                 # Another aggregator was faster.
-                self._is_started(one, may_restart=occurrence.event is not None)
+                self._is_started(start, may_restart=occurrence.event is not None)
                 return
             if error.was_mined:
                 # Usually another aggregator was faster, but an owner could also cause reverts on purpose to waste our
@@ -311,9 +334,9 @@ class StartWork(Work[DueStart]):
         self._reverted.succeeded(self._answers_for(schedule))
         if self._owes(schedule):
             self.payments.expect(schedule, receipt)
-        one.progress.looks = 0
-        self._is_started(one, may_restart=occurrence.event is not None)
-        log.info("started by schedule", gas_used=receipt.gas_used, **self.named(one))
+        start.progress.looks = 0
+        self._is_started(start, may_restart=occurrence.event is not None)
+        log.info("started by schedule", gas_used=receipt.gas_used, **self.named(start))
 
     async def _prepare(self, occurrence: Occurrence) -> StartOccurrence | NotStarted:
         if occurrence.event is not None:
@@ -324,44 +347,48 @@ class StartWork(Work[DueStart]):
                 return rejection
         return await self.schedules.prepare(occurrence, self.turns.me)
 
-    def _not_started(self, one: DueStart, refusal: NotStarted) -> None:
-        occurrence, before = one.occurrence, one.progress.error
+    def _not_started(self, start: DueStart, refusal: NotStarted) -> None:
+        occurrence, before = start.occurrence, start.progress.error
         if refusal.is_over:
-            if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not one.is_started:
+            if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not start.is_started:
                 is_lost = refusal.reason is Reason.EVENT_TOO_OLD
-                self.tell(one, "an event starts no execution", refusal.reason, refusal.detail, is_bad=is_lost)
-            self._is_started(one, refusal.may_restart)
+                self.tell(
+                    start, "an event starts no execution", refusal.reason, refusal.detail, is_bad=is_lost
+                )
+            self._is_started(start, refusal.may_restart)
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
         if refusal.reason is Reason.SCHEDULE_UNPAID:
             self._unpaid.failed(occurrence.schedule, self.now)
-        one.progress.refused(self.now, refusal.detail)
+        start.progress.refused(self.now, refusal.detail)
         if refusal.detail != before:
             self.tell(
-                one, "a schedule cannot start its execution", refusal.reason, refusal.detail, is_bad=True
+                start, "a schedule cannot start its execution", refusal.reason, refusal.detail, is_bad=True
             )
 
-    def _is_started(self, one: DueStart, may_restart: bool) -> None:
+    def _is_started(self, start: DueStart, may_restart: bool) -> None:
         """Mark the occurrence as started. It is rechecked with backoff, in case of a reorg or a failed execution."""
-        one.may_restart = may_restart
-        one.progress.done(self.now)
+        start.may_restart = may_restart
+        start.progress.done(self.now)
 
-    def named(self, one: DueStart) -> dict[str, object]:
+    def named(self, start: DueStart) -> dict[str, object]:
         """Return the log fields that identify the occurrence."""
-        return {"schedule": str(one.occurrence.schedule), "occurrence": one.occurrence.at}
+        return {"schedule": str(start.occurrence.schedule), "occurrence": start.occurrence.at}
 
     # ── Status for the console and metrics ────────────────────────────────────────────────────────────
 
     def scheduled(self) -> tuple[Scheduled, ...]:
         """Return the display state of all schedules: those of workflow creators first, then by deposit."""
         found = []
-        for one in sorted(self.overview, key=claim):
+        for overview in sorted(self.overview, key=claim):
             waiting = (
-                due for due in self.starts.by_schedule.get(one.schedule, {}).values() if not due.is_started
+                due
+                for due in self.starts.by_schedule.get(overview.schedule, {}).values()
+                if not due.is_started
             )
             first = next(waiting, None)
-            error = "" if first is None else first.progress.error or self._debt(one.schedule)
-            found.append(Scheduled(one, error, None if first is None else self._possible(first)))
+            error = "" if first is None else first.progress.error or self._debt(overview.schedule)
+            found.append(Scheduled(overview, error, None if first is None else self._possible(first)))
         return tuple(found)
 
     def known(self, schedule: Address) -> Overview | None:
@@ -378,30 +405,30 @@ class StartWork(Work[DueStart]):
         unpaid = self.payments.unpaid(schedule)
         return starts_unpaid(unpaid) if unpaid >= MOST_UNPAID and self._owes(schedule) else ""
 
-    def _possible(self, one: DueStart) -> PossibleStart:
-        if one.occurrence.event is None:
-            return PossibleStart(one.occurrence.at)
+    def _possible(self, start: DueStart) -> PossibleStart:
+        if start.occurrence.event is None:
+            return PossibleStart(start.occurrence.at)
         now = 0 if self.head is None else self.head.timestamp
-        return PossibleStart(now - int(self.now - one.progress.since), one.occurrence.at)
+        return PossibleStart(now - int(self.now - start.progress.since), start.occurrence.at)
 
     async def left_out(self, schedule: Address) -> LeftOut | None:
         """Return the schedule's latest occurrence if it was skipped or missed, for display in the console."""
         return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
 
 
-def _may_start(one: Overview) -> bool:
-    return one.can_pay and one.is_registered
+def _may_start(overview: Overview) -> bool:
+    return overview.can_pay and overview.is_registered
 
 
-def _may_be_due(one: Overview, now: int | None) -> bool:
+def _may_be_due(overview: Overview, now: int | None) -> bool:
     """Return True if the schedule may have a due occurrence at `now` (None if the chain time is unknown).
 
     A creator's own schedule qualifies even without a deposit, so that the failed start tells the creator what is
     missing.
     """
-    if not is_active(one) or one.next_at is None or not (one.is_own or _may_start(one)):
+    if not is_active(overview) or overview.next_at is None or not (overview.is_own or _may_start(overview)):
         return False
-    return now is None or one.next_at <= now
+    return now is None or overview.next_at <= now
 
 
 def drawn_by(occurrence: Occurrence) -> ExecutionId:
