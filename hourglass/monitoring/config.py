@@ -10,23 +10,23 @@ from hourglass.settings.types import FilePath, StrictModel
 
 
 class ApiConfig(StrictModel):
-    """Where the read-only status API listens."""
+    """The address on which the node's read-only status API listens."""
 
     host: str = "127.0.0.1"
-    """0.0.0.0 listens on all addresses."""
+    """The address to bind to. Use 0.0.0.0 to listen on all interfaces."""
     port: int = Field(default=9000, ge=0, le=65_535)
-    """0 takes a free port."""
+    """The TCP port. Use 0 to let the operating system choose a free port."""
 
 
 class TracingConfig(StrictModel):
-    """A collector that receives a trace of every execution, by OpenTelemetry's OTLP over HTTP."""
+    """Export of execution traces to an OpenTelemetry collector, using OTLP over HTTP."""
 
     endpoint: str
     """The collector's URL without `/v1/traces`, like http://127.0.0.1:4318."""
     headers_file: FilePath | None = None
     """A file with HTTP headers for the collector, one per line, like `Authorization: Bearer …`."""
     sample_ratio: float = Field(default=1.0, gt=0, le=1)
-    """The share of executions to trace. Nodes with the same ratio choose the same executions."""
+    """The fraction of executions to trace. Nodes with the same ratio sample the same executions."""
     service_name: str | None = None
     """This node's name in traces. Default: hourglass-agent or hourglass-aggregator."""
 
@@ -34,10 +34,12 @@ class TracingConfig(StrictModel):
     @classmethod
     def _is_plain_url(cls, value: str) -> str:
         if not is_http(value):
-            raise ValueError("write a URL like http://127.0.0.1:4318")
+            raise ValueError("expected an HTTP or HTTPS URL, such as http://127.0.0.1:4318")
         url = urlsplit(value)
         if url.username or url.password or url.query:
-            raise ValueError("put credentials into headers_file, not into the URL")
+            raise ValueError(
+                "the URL must not contain credentials or a query; put credentials in headers_file"
+            )
         return value
 
 
@@ -45,24 +47,25 @@ ALERT_NAMES = frozenset(rule.name for rule in RULES)
 
 
 class AlertsConfig(StrictModel):
-    """A webhook that receives this node's alerts, for those who run no Prometheus."""
+    """A webhook that receives this node's alerts, for deployments without Prometheus."""
 
     url: str
-    """The webhook's URL. Alerts have the format of Prometheus' Alertmanager, version 4."""
+    """The webhook's URL. Alerts are posted in the Prometheus Alertmanager webhook format, version 4."""
     token_file: FilePath | None = None
     """A file with the bearer token that the webhook requires."""
     after_s: dict[str, float | None] = Field(default={})
-    """How long an alert must hold before it is sent, by its name, instead of the alert's own time; null turns it
-    off."""
+    """Overrides, by alert name, the number of seconds that a condition must hold before the alert fires. Use null to
+    disable an alert.
+    """
 
     @field_validator("url")
     @classmethod
     def _is_url(cls, value: str) -> str:
         if not is_http(value):
-            raise ValueError("write a URL like https://alerts.example.org/hook")
+            raise ValueError("expected an HTTP or HTTPS URL, such as https://alerts.example.org/hook")
         parts = urlsplit(value)
         if parts.username or parts.password:
-            raise ValueError("put credentials into token_file, not into the URL")
+            raise ValueError("the URL must not contain credentials; put the bearer token in token_file")
         return value
 
     @field_validator("after_s")
@@ -71,5 +74,5 @@ class AlertsConfig(StrictModel):
         if unknown := sorted(values.keys() - ALERT_NAMES):
             raise ValueError(f"unknown alert {unknown[0]}; choose from {', '.join(sorted(ALERT_NAMES))}")
         if any(seconds is not None and not 0 <= seconds < float("inf") for seconds in values.values()):
-            raise ValueError("a time must be 0 or more seconds")
+            raise ValueError("each duration must be a finite number of seconds, 0 or more")
         return values

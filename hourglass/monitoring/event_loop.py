@@ -1,4 +1,4 @@
-"""Measures how long the event loop stops, since all work of a node waits meanwhile, and has long computations pause."""
+"""Measures event loop lag, which delays all of a node's work, and lets long computations yield to other tasks."""
 
 import asyncio
 import time
@@ -8,35 +8,35 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 INTERVAL_S = 0.05
-"""How often the loop is to wake up. A stop is measured up to this much too short."""
+"""Sampling interval. A stall can be underestimated by up to this amount."""
 WINDOW_S = 60.0
-"""The longest stop is forgotten after one to two of these. Prometheus reads metrics every minute or more often."""
+"""A stall is reported for one to two windows, so that Prometheus sees it if it scrapes at least once a minute."""
 
 
 @dataclass(slots=True)
 class EventLoopLag:
-    """The longest time that the event loop woke up late."""
+    """Tracks the longest recent delay of the event loop."""
 
     _latest: float | None = None
-    """The longest stop in this window."""
+    """The maximum lag in the current window."""
     _before: float = 0.0
-    """The longest stop in the window before."""
+    """The maximum lag in the previous window."""
     _ends: float = 0.0
 
     @property
     def longest_s(self) -> float | None:
-        """The longest stop in the last one to two minutes; None if it is not measured."""
+        """The maximum lag in the last one to two minutes, or None if measurement has not started."""
         return None if self._latest is None else max(self._before, self._latest)
 
     def note(self, lag_s: float, now: float) -> None:
-        """The loop woke up this late."""
+        """Record a lag sample."""
         if now >= self._ends:
             self._before, self._latest, self._ends = self._latest or 0.0, 0.0, now + WINDOW_S
         self._latest = max(self._latest or 0.0, lag_s)
 
     @contextmanager
     def measured(self) -> Iterator[None]:
-        """Measure while the context lasts."""
+        """Measure event loop lag for the duration of the context."""
         self.note(0.0, time.monotonic())
         task = asyncio.create_task(self._measure(), name="event loop lag")
         try:
@@ -46,7 +46,7 @@ class EventLoopLag:
 
     async def _measure(self) -> None:
         while True:
-            # Not the loop's clock: uvloop's stands still while a task works.
+            # Do not use the loop's clock, because uvloop's clock does not advance while a task runs.
             due = time.monotonic() + INTERVAL_S
             await asyncio.sleep(INTERVAL_S)
             now = time.monotonic()
@@ -56,24 +56,24 @@ class EventLoopLag:
 T = TypeVar("T")
 
 PIECE_S = 0.002
-"""Shorter pieces are joined: a pause costs some 0.05 ms."""
+"""Minimum CPU time between yields. Each yield costs about 0.05 ms."""
 
 
 @dataclass(slots=True)
 class LoopShare:
-    """Half of the event loop, for one computation."""
+    """Limits a long computation to about half of the event loop's time."""
 
     _began: float = field(default_factory=time.thread_time)
 
     async def pause(self) -> None:
-        """Pause after a piece. If those since the last pause took long, other tasks get as much time."""
+        """Sleep for as long as the computation has run since the last sleep, once that exceeds `MIN_SLICE_S`."""
         took_s = time.thread_time() - self._began
         if took_s >= PIECE_S:
             await asyncio.sleep(took_s)
             self._began = time.thread_time()
 
     async def each(self, pieces: Iterable[T]) -> list[T]:
-        """All pieces, with pauses. The iterable computes each when it is asked for it."""
+        """Collect a lazily computed iterable into a list, yielding to other tasks between items."""
         done = []
         for piece in pieces:
             done.append(piece)

@@ -1,7 +1,7 @@
-"""Metrics for Prometheus, in its text format: the common ones of every node, and the types to define others.
+"""Prometheus metrics: the metrics that all nodes share, types for defining more, and the text exposition format.
 
-A node counts in plain values, which become metrics on request. Nothing is global: a whole network may run in one
-process.
+A node keeps its counts in plain Python values and converts them to metrics on each scrape. There is no global registry,
+so a whole network can run in one process.
 """
 
 import platform
@@ -24,13 +24,13 @@ from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
 
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1_800)
-"""The limits of histograms' buckets, from the time of a signature to that of the longest phases."""
+"""Histogram bucket bounds in seconds, ranging from the time to sign a result to the duration of the longest phases."""
 PROCESS = ProcessCollector(registry=None)
 """Metrics of the current process."""
 
 
 class MetricType(Enum):
-    """Prometheus' types."""
+    """The Prometheus metric types."""
 
     COUNTER = "counter"
     GAUGE = "gauge"
@@ -39,7 +39,7 @@ class MetricType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """A metric without a value. Its name begins with its node's."""
+    """The definition of a metric. Its name is prefixed with the node type, such as `hourglass_agent`."""
 
     name: str
     """The exported name, with its unit, and `_total` for a counter."""
@@ -48,7 +48,7 @@ class Metric:
     labels: tuple[str, ...] = ()
 
     def counted(self, values: Mapping[tuple[str, ...], float]) -> Family:
-        """The metric with a value for each combination of labels."""
+        """Build a metric family from a mapping of label values to samples."""
         made = CounterMetricFamily if self.kind is MetricType.COUNTER else GaugeMetricFamily
         family = made(self.name, self.meaning, labels=self.labels)
         for labels, value in values.items():
@@ -56,40 +56,43 @@ class Metric:
         return family
 
     def one(self, value: float | None) -> Family:
-        """The metric without labels; None: no value now."""
+        """Build a metric family with a single unlabelled sample, or with no sample if `value` is None."""
         return self.counted({} if value is None else {(): value})
 
     def histogram(self) -> "Histogram":
-        """A histogram of seconds."""
+        """Create an empty histogram of durations, in seconds, for this metric."""
         return Histogram(self)
 
 
 @dataclass(slots=True)
 class Durations:
-    """How many were at most as long as each limit of `BUCKETS_S`, and longer than the one before."""
+    """The non-cumulative bucket counts (see `BUCKETS_S`) and the sum of one histogram series."""
 
     counts: list[int] = field(default_factory=lambda: [0] * (len(BUCKETS_S) + 1))
     total_s: float = 0.0
 
     def observe(self, seconds: float) -> None:
-        """Count one."""
+        """Record one duration."""
         self.counts[bisect_left(BUCKETS_S, seconds)] += 1
         self.total_s += seconds
 
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """Durations by label. For one thread: the client's own, which takes two locks for each, costs ten times as much."""
+    """A histogram of durations with labels.
+
+    It is not thread-safe. The histogram of `prometheus_client` takes two locks per observation and is ten times slower.
+    """
 
     metric: Metric
     _found: dict[tuple[str, ...], Durations] = field(default_factory=dict)
 
     def labels(self, *values: str) -> Durations:
-        """The durations with these labels, which are shown from now on."""
+        """Return the series with these label values, creating and exporting it on first use."""
         return self._found.setdefault(values, Durations())
 
     def collect(self) -> Iterator[Family]:
-        """The metric as of now."""
+        """Yield the histogram's current values as a metric family."""
         family = HistogramMetricFamily(self.metric.name, self.metric.meaning, labels=self.metric.labels)
         limits = [*(str(float(limit)) for limit in BUCKETS_S), "+Inf"]
         for labels, found in self._found.items():
@@ -99,13 +102,13 @@ class Histogram:
 
 
 def reasons_counted(metric: Metric, counts: Mapping[Reason, int]) -> Family:
-    """Counts for all reasons, also 0, so that the first occurrence of one is a visible increase."""
+    """Build a metric family with a sample for every reason code. Zeros make a first occurrence visible as an increase."""
     return metric.counted({(reason.code,): counts.get(reason, 0) for reason in Reason})
 
 
 @dataclass(frozen=True, slots=True)
 class CommonMetrics:
-    """The metrics that every node has, with its name."""
+    """Definitions of the metrics that both agents and aggregators export."""
 
     build: Metric
     setting: Metric
@@ -118,62 +121,72 @@ class CommonMetrics:
 
     @classmethod
     def for_node(cls, node: str) -> "CommonMetrics":
-        """`node`: agent or aggregator."""
+        """Define the common metrics for a node type. `node` is "agent" or "aggregator"."""
         name, gauge = f"hourglass_{node}", MetricType.GAUGE
         return cls(
             Metric(
-                f"{name}_build_info", gauge, "Always 1; the labels name the release.", ("version", "python")
+                f"{name}_build_info",
+                gauge,
+                "Always 1. The labels give the Hourglass and Python versions.",
+                ("version", "python"),
             ),
-            Metric(f"{name}_setting", gauge, "Each numeric setting; true and false are 1 and 0.", ("name",)),
-            Metric(f"{name}_check_passes", gauge, "1 if a check of /readyz passes, else 0.", ("check",)),
-            Metric(f"{name}_chain_head_block", gauge, "The endpoint's newest block."),
+            Metric(
+                f"{name}_setting",
+                gauge,
+                "Value of each numeric or boolean setting. True is 1 and false is 0.",
+                ("name",),
+            ),
+            Metric(
+                f"{name}_check_passes", gauge, "1 if the named /readyz check passes, otherwise 0.", ("check",)
+            ),
+            Metric(f"{name}_chain_head_block", gauge, "Number of the RPC endpoint's head block."),
             Metric(
                 f"{name}_chain_head_timestamp_seconds",
                 gauge,
-                "That block's time, in seconds since 1970.",
+                "Unix timestamp of the RPC endpoint's head block.",
             ),
             Metric(
                 f"{name}_bus_certificate_expiry_timestamp_seconds",
                 gauge,
-                "When the first certificate of the bus's servers expires, in seconds since 1970; read once an hour.",
+                "Unix timestamp at which the first TLS certificate of the bus servers expires. Read once an hour.",
             ),
             Metric(
                 f"{name}_clock_ahead_seconds",
                 gauge,
-                "How far the node's clock is ahead of the bus server's; negative: behind.",
+                "How far the node's clock is ahead of the bus server's clock. Negative if it is behind.",
             ),
             Metric(
                 f"{name}_event_loop_lag_max_seconds",
                 gauge,
-                "The longest time in the last one to two minutes for which the node did nothing else, since one task "
-                "or the machine held it up.",
+                "Longest event loop stall in the last one to two minutes, caused by a blocking task or an "
+                "overloaded machine.",
             ),
         )
 
     @property
     def all(self) -> tuple[Metric, ...]:
-        """All of these metrics."""
+        """All common metric definitions."""
         return tuple(getattr(self, one.name) for one in fields(self))
 
 
 @dataclass(frozen=True, slots=True)
 class Exposition:
-    """One node's metrics in Prometheus' format."""
+    """Collects one node's metrics and renders them in the Prometheus text format."""
 
     common: CommonMetrics
     settings: BaseModel
     surroundings: NodeDependencies
     readiness: Readiness
     own: Callable[[], Iterable[Family | None]]
-    """The node's own metrics. None stands between two steps of one that takes long."""
+    """Yields the node-specific metrics. A slow metric yields None between steps, to let other tasks run."""
     lag: EventLoopLag = field(default_factory=EventLoopLag)
 
     async def text(self) -> bytes:
-        """The present metrics as text."""
+        """Run the readiness checks and render the current metrics in the Prometheus text format."""
         return text_of(await self.families(await self.readiness.failures()))
 
     async def families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
-        """The present metrics, with these results of the readiness checks, which also read the chain's values."""
+        """Collect the current metrics. `failures` is the result of the readiness checks, which also refresh chain data."""
         if failures.get("bus") is None:
             await self.surroundings.look_at_certificate()
         checks: dict[tuple[str, ...], float] = {
@@ -196,7 +209,7 @@ class Exposition:
 
 
 def numbers_in(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, float]]:
-    """Every numeric or boolean setting, by its name in the settings' file."""
+    """Yield the dotted name and the value of every numeric or boolean setting."""
     for name in type(settings).model_fields:
         match getattr(settings, name):
             case BaseModel() as section:
@@ -208,12 +221,14 @@ def numbers_in(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, flo
 
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-"""Every reader supports this version. The official client's 1.0.0 differs only in names that no metric here has, and
-Metricbeat refuses it."""
+"""Version 0.0.4 of the text format, which all scrapers support.
+
+The official client's default, 1.0.0, differs only for names that no metric here uses, and Metricbeat rejects it.
+"""
 
 
 def text_of(families: Iterable[Family]) -> bytes:
-    """All metrics with their values, as text."""
+    """Render metric families in the Prometheus text format."""
     return "".join(line for family in families for line in _lines(family)).encode()
 
 

@@ -1,8 +1,9 @@
-"""Sends traces to a collector by OTLP over HTTP. This is the only file that uses OpenTelemetry.
+"""Exports traces to a collector using OTLP over HTTP. This is the only module that imports OpenTelemetry.
 
-The SDK's own exporter needs four to five times the CPU: it makes three objects and a dozen calls per span, and sends in
-its own thread with another HTTP client. Here spans wait unchanged, and every few seconds all are encoded and posted
-together. While the collector is down, up to `QUEUE` spans wait; then the oldest are dropped, and the log says so once.
+The SDK's exporter uses four to five times as much CPU: it creates three objects and makes a dozen calls per span, and
+sends from its own thread with another HTTP client. This exporter queues spans as they are, and encodes and posts them
+in batches every few seconds. While the collector is down, up to `MAX_QUEUED_SPANS` spans are queued and the oldest are
+dropped. The outage is logged once.
 
 https://opentelemetry.io/docs/specs/otlp/#otlphttp
 """
@@ -32,14 +33,14 @@ from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import ExecutionId
 
 QUEUE = 2_048
-"""Spans that wait for the collector: about 1 MiB."""
+"""Maximum number of spans queued for export, about 1 MiB."""
 BATCH = 512
-"""More spans are sent in several requests: one takes the event loop about 5 ms."""
+"""Maximum number of spans per request. A full batch blocks the event loop for about 5 ms."""
 SEND_EVERY_S = 10.0
 ANSWER_S = 5.0
-"""The time limit for the collector's answer."""
+"""Timeout for a request to the collector."""
 FAREWELL_S = 1.0
-"""The time limit for the last batch, so that a stopping node does not hang."""
+"""Timeout for the final batch at shutdown, so that a stopping node does not hang."""
 NANOSECONDS = 1_000_000_000
 RETRYABLE = frozenset({429, 502, 503, 504})
 """The HTTP statuses after which OTLP allows a retry.
@@ -52,7 +53,7 @@ log = structlog.get_logger(__name__)
 
 
 class OtlpTracer:
-    """Sends one node's traces."""
+    """A `Tracer` that exports one node's spans to an OTLP collector."""
 
     def __init__(self, config: TracingConfig, kind: str, name: str) -> None:
         self._url = config.endpoint.rstrip("/") + "/v1/traces"
@@ -66,14 +67,14 @@ class OtlpTracer:
         self._is_closing = False
         self._is_away = False
         self._not_before = 0.0
-        """The collector asked to wait until this time on the event loop's clock."""
+        """The event loop time before which nothing is sent, as requested by the collector's `Retry-After` header."""
 
     def follows(self, execution: ExecutionId) -> bool:
-        """Decides by the lower half of the trace's id, like OpenTelemetry's `TraceIdRatioBased`."""
+        """Return True if the execution is sampled. Like `TraceIdRatioBased`, this uses the trace ID's lower 64 bits."""
         return trace_id_of(execution) % 2**64 < self._followed
 
     def tell(self, span: Span) -> None:
-        """Queue a span, which must not change any more."""
+        """Queue a span for export. The caller must not modify the span afterwards."""
         if span.ended is None:
             span.ended = asyncio.get_running_loop().time()
         self._waiting.append(span)
@@ -81,9 +82,9 @@ class OtlpTracer:
             self._hurry.set()
 
     async def work(self) -> None:
-        """Send waiting spans until `close`."""
+        """Export queued spans periodically until `close` is called."""
         limit = aiohttp.ClientTimeout(total=ANSWER_S)
-        # The collector may close an idle connection just when the next batch is sent.
+        # Do not reuse connections, because the collector may close an idle one just as the next batch is sent.
         each_its_own = aiohttp.TCPConnector(force_close=True)
         async with aiohttp.ClientSession(
             connector=each_its_own, timeout=limit, headers=self._headers, trust_env=True
@@ -102,7 +103,7 @@ class OtlpTracer:
                     log.exception("traces could not be sent")
 
     def close(self) -> None:
-        """Send the last batch, then stop."""
+        """Signal the export loop to send the remaining spans and stop."""
         self._is_closing = True
         self._hurry.set()
 
@@ -118,9 +119,9 @@ class OtlpTracer:
                 return
 
     async def _post(self, session: aiohttp.ClientSession, body: bytes) -> tuple[str | None, bool]:
-        """The error, if any, and whether a retry may help."""
+        """Post one batch. Return an error message (None on success) and whether the request can be retried."""
         try:
-            # A redirect may lead to another server, which must not get the headers.
+            # Do not follow redirects, which could send the credential headers to another server.
             async with session.post(self._url, data=body, allow_redirects=False) as answer:
                 if 200 <= answer.status < 300:
                     return None, False
@@ -134,7 +135,7 @@ class OtlpTracer:
             return os.strerror(number) if number else type(error).__name__, True
 
     def _report(self, trouble: str | None) -> None:
-        """Log once that the collector is down, and once that it is back."""
+        """Log once when the collector becomes unreachable, and once when it recovers."""
         if trouble is not None and not self._is_away:
             reason = Reason.COLLECTOR_UNREACHABLE
             log.warning(
@@ -145,7 +146,7 @@ class OtlpTracer:
         self._is_away = trouble is not None
 
     def _encoded(self, spans: Sequence[Span]) -> bytes:
-        """Encode spans, with times of the wall clock."""
+        """Encode spans as an OTLP request, converting event loop times to wall-clock times."""
         clock = time.time() - asyncio.get_running_loop().time()
         # Most spans of one message or phase share their attributes.
         shared = {id(span.attributes): span.attributes for span in spans}
@@ -188,5 +189,5 @@ def _attribute(name: str, value: object) -> KeyValue:
 
 
 def headers_of(config: TracingConfig) -> dict[str, str]:
-    """The HTTP headers for the collector. Raises ConfigError(KEY_UNUSABLE) with only the file's name."""
+    """Read the collector's HTTP headers. Raises `ConfigError(KEY_UNUSABLE)`, which names the file but not its contents."""
     return read_headers(config.headers_file, None)

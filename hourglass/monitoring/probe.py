@@ -1,7 +1,7 @@
-"""Asks a node whether it is ready, for a container's health check: `python -IS probe.py [URL]`.
+"""Container health check that queries a node's readiness: `python -IS probe.py [URL]`.
 
-It exits with 0 if all is well, otherwise with 1 and the failing checks. It runs every few seconds on a share of a core,
-so this file imports only the standard library, and not even its own package.
+Exits with 0 if the node is ready. Otherwise it prints the failing checks and exits with 1. The probe runs every few
+seconds with little CPU, so it imports only the standard library, not even its own package.
 """
 
 import json
@@ -13,17 +13,17 @@ from urllib.parse import urlsplit
 NODE = "http://127.0.0.1:9000"
 READY = "/readyz"
 TIMEOUT_S = 5.0
-"""Longer than a node waits for its own checks."""
+"""Request timeout, which is longer than the node's own timeout for its checks."""
 
 
 def complaint(url: str = NODE) -> str | None:
-    """What is wrong with the node at this URL, one line per failing check; None if nothing is.
+    """Return a description of the node's problems, one line per failing check, or None if the node is healthy.
 
-    Without a path it asks for readiness.
+    If the URL has no path, `/readyz` is requested.
     """
     asked = urlsplit(url)
     if asked.scheme != "http" or asked.hostname is None:
-        return f"{url} is not a URL like {NODE}."
+        return f"Invalid URL {url}: expected an HTTP URL such as {NODE}."
     try:
         with closing(HTTPConnection(asked.hostname, asked.port, timeout=TIMEOUT_S)) as connection:
             connection.request("GET", asked.path.rstrip("/") or READY)
@@ -31,8 +31,11 @@ def complaint(url: str = NODE) -> str | None:
             body = answer.read()
     except (OSError, HTTPException, ValueError) as error:
         why = str(error) or type(error).__name__
-        return f"{url} does not answer: {why}. → Check that the node runs, and that its settings have `api`."
-    return None if answer.status == 200 else _failing(body) or f"{url} answers {answer.status}."
+        return (
+            f"{url} is not responding: {why}. → Check that the node is running and that its settings have an "
+            "`api` section."
+        )
+    return None if answer.status == 200 else _failing(body) or f"{url} returned HTTP status {answer.status}."
 
 
 def _failing(body: bytes) -> str:
@@ -44,7 +47,7 @@ def _failing(body: bytes) -> str:
 
 
 def main() -> int:
-    """The exit code."""
+    """Run the probe, print any problems to stderr, and return the exit code."""
     wrong = complaint(*sys.argv[1:2])
     if wrong is not None:
         sys.stderr.write(wrong + "\n")

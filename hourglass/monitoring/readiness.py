@@ -1,4 +1,4 @@
-"""Checks, on request, whether a node works and can reach what it needs."""
+"""On-demand readiness checks of a node and its dependencies."""
 
 import asyncio
 import time
@@ -17,29 +17,29 @@ from hourglass.secrets.redaction import without_secrets
 from messages.subjects import STREAMS
 
 ANSWER_S = 2.0
-"""A slower answer would also delay work. Container engines give a whole probe a few seconds."""
+"""Timeout per check. A slower dependency would also delay real work, and container probes time out in seconds."""
 CERTIFICATE_S = 3_600.0
-"""The time between looks at the bus's certificates, each of which takes a connection."""
+"""Interval between reads of the bus servers' TLS certificates. Each read opens a new connection."""
 KEPT_S = 1.0
-"""How long an answer is reused, so that frequent requests burden neither the node nor the chain."""
+"""How long a result is cached, so that frequent requests do not load the node or the RPC endpoint."""
 CHAIN_PASS_S = 60.0
-"""How long alerts rely on a passed check of the chain: half of the time for which it must fail before one fires."""
+"""How long alerts reuse a passed chain check: half the time for which the check must fail before an alert fires."""
 
 T = TypeVar("T")
 
 
 @dataclass(slots=True)
 class Cached(Generic[T]):
-    """Caches a costly answer for a moment."""
+    """Caches the result of an expensive coroutine function for a short time."""
 
     ask: Callable[[], Awaitable[T]]
     _answers: list[T] = field(default_factory=list)
-    """The latest answer, if any."""
+    """Holds the cached result, or is empty before the first call."""
     _good_until: float = 0.0
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def get(self) -> T:
-        """The answer, at most `KEPT_S` old."""
+        """Return the cached result, refreshing it if it is older than `CACHE_TTL_S`."""
         async with self._turn:
             clock = asyncio.get_running_loop().time
             if not self._answers or clock() >= self._good_until:
@@ -50,27 +50,27 @@ class Cached(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class ReadinessCheck:
-    """A check of something that a node needs."""
+    """A named check of one of a node's dependencies."""
 
     name: str
     ask: Callable[[], Awaitable[object]]
-    """Raises the HourglassError with the reason if the check fails."""
+    """Runs the check, and raises a `HourglassError` with the reason if the check fails."""
     silence: Reason
-    """The reason if there is no answer in time."""
+    """The reason code to report if the check times out."""
     pass_lasts_s: float = 0.0
-    """How long alerts may rely on a pass. For checks that cost requests to the chain's endpoint."""
+    """How long alerts may reuse a passed result. Set for checks that cost requests to the RPC endpoint."""
     depends_on: Callable[[], object] = lambda: None
-    """Returns a value whose change ends that time early."""
+    """Returns a value that invalidates a reused result when it changes."""
 
     async def failure(self) -> HourglassError | None:
-        """The error; None if the check passes."""
+        """Run the check, and return its error or None if it passes."""
         try:
             async with asyncio.timeout(ANSWER_S):
                 await self.ask()
         except HourglassError as error:
             return error
         except TimeoutError:
-            return HourglassError(self.silence, f"There was no answer within {ANSWER_S:g} s.")
+            return HourglassError(self.silence, f"The check timed out after {ANSWER_S:g} s.")
         return None
 
 
@@ -81,23 +81,23 @@ class NodeDependencies:
     chain: Chain
     bus: Bus
     access: Access | None = None
-    """The node's permissions on the bus, if they are to be checked."""
+    """The bus permissions that the node needs, or None to skip the permission check."""
     head: Block | None = None
-    """The chain's head when it was last asked."""
+    """The head block as of the last chain check."""
     certified_until: float | None = None
-    """When the bus's first certificate expires, in seconds since 1970; None: unknown, or it has none."""
+    """The Unix timestamp at which the first TLS certificate of the bus expires. None if unknown or without TLS."""
     _certificate_due: float = 0.0
 
     @property
     def checks(self) -> tuple[ReadinessCheck, ...]:
-        """Whether both answer."""
+        """The readiness checks for the chain and the bus."""
         return (
             ReadinessCheck("chain", self._look, Reason.CHAIN_UNREACHABLE, CHAIN_PASS_S),
             ReadinessCheck("bus", partial(self.bus.check, STREAMS, self.access), Reason.BUS_UNREACHABLE),
         )
 
     async def look_at_certificate(self) -> None:
-        """Ask the bus's servers for their certificates, unless that was done in the last hour."""
+        """Read the expiry of the bus servers' TLS certificates, at most once an hour."""
         now = asyncio.get_running_loop().time()
         if now < self._certificate_due:
             return
@@ -113,9 +113,9 @@ class NodeDependencies:
 
 
 class Readiness:
-    """A node's checks.
+    """Runs a node's readiness checks.
 
-    `obstacle`: why the node itself can't work now: it starts, stops or is overloaded.
+    `obstacle` returns the reason why the node itself is not ready (it is starting, stopping or overloaded), or None.
     """
 
     def __init__(self, obstacle: Callable[[], Reason | None], checks: tuple[ReadinessCheck, ...]) -> None:
@@ -123,12 +123,12 @@ class Readiness:
         self._checks = checks
         self._found = Cached(self._ask)
         self._passed: dict[str, tuple[float, object]] = {}
-        """For each check that passed at its last run: when, and the value that it depended on."""
+        """For each check whose last run passed, the time of that run and the value of `depends_on`."""
 
     async def failures(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
-        """Return each check's error, or None.
+        """Run the checks, and return each check's error, or None if it passed.
 
-        A check that passed is not repeated for this share of its `pass_lasts_s`. Probes use 0.
+        A passed check is not repeated for the fraction `reuse` of its `pass_lasts_s`. Health probes use 0.
         """
         found = await (self._ask(reuse) if reuse else self._found.get())
         reason = self._obstacle()
@@ -153,7 +153,7 @@ class Readiness:
 
 
 def report(failures: dict[str, HourglassError | None]) -> dict[str, Any]:
-    """The result as plain data, which `probe.py` reads."""
+    """Convert check results to the JSON body of `/readyz`, which `probe.py` parses."""
     return {
         "ready": not any(failures.values()),
         "checks": {name: _told(failure) for name, failure in failures.items()},

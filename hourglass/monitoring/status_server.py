@@ -1,9 +1,10 @@
-"""The read-only HTTP endpoint of a node.
+"""A node's read-only HTTP status API.
 
-GET /livez      200 as long as the node's main tasks run, else 503: it should be started again
-GET /readyz     200 if it is at work and reaches what it needs, else 503, with the checks that fail
-GET /status     what the node knows of itself
-GET /metrics    its numbers, for Prometheus
+- `GET /livez` returns 200 while the node's main tasks are running, and 503 if the node should be restarted.
+- `GET /readyz` returns 200 if the node is working and can reach its dependencies, and 503 with the failing checks if
+  not.
+- `GET /status` returns the node's status as JSON.
+- `GET /metrics` returns the node's metrics in the Prometheus format.
 """
 
 import asyncio
@@ -30,16 +31,16 @@ from hourglass.secrets.redaction import redact_json
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
-"""Half of the files that a process may open by default. The node's work needs the rest."""
+"""Half of the default limit on open files per process. The node needs the other half for its own work."""
 MAX_SENT_BYTES = 16 * 1024
-"""Visitors only send a token in a form. All connections together could make the node hold this much each."""
+"""Maximum request body size. Requests are small, and every open connection can make the node buffer this much."""
 
 SHUTDOWN_S = 1.0
-"""How long a stopping node waits for open requests. A slow client could otherwise hold it for a minute."""
+"""How long a stopping node waits for open requests. Otherwise a slow client could delay shutdown by a minute."""
 
 
 def _is_ours(record: logging.LogRecord) -> bool:
-    """Clients' errors are not the node's, and may contain their secrets."""
+    """Filter out log records about malformed requests, which are client errors and may contain clients' secrets."""
     return record.exc_info is None or not isinstance(record.exc_info[1], HttpProcessingError)
 
 
@@ -48,12 +49,15 @@ log.addFilter(_is_ours)
 
 
 def refuse_websites(handler: RequestHandler) -> RequestHandler:
-    """Wraps a handler whose answers need no token."""
+    """Protect a handler that needs no token against DNS rebinding, by rejecting local requests for a public host name."""
 
     @wraps(handler)
     async def answer(request: web.Request) -> web.StreamResponse:
         if is_website(request.headers.get("Host", ""), request.remote, socket.gethostname()):
-            error = "On this machine ask for http://localhost or an address, and have a proxy do so, too."
+            error = (
+                "Local requests must use localhost or an IP address in the Host header. Configure any local "
+                "proxy to do the same."
+            )
             return web.json_response({"error": error}, status=403)
         return await handler(request)
 
@@ -61,15 +65,15 @@ def refuse_websites(handler: RequestHandler) -> RequestHandler:
 
 
 class Watched(Protocol):
-    """What the endpoint reads of a node."""
+    """The interface through which the status API reads a node's state."""
 
     @property
     def main_tasks(self) -> Iterable[asyncio.Task[None]]:
-        """The tasks that run as long as the node works."""
+        """The tasks that must keep running for the node to be considered alive."""
         ...
 
     async def status(self) -> Mapping[str, Any]:
-        """The node's status as plain data."""
+        """Return the node's status as JSON-serializable data."""
         ...
 
 
@@ -81,13 +85,13 @@ async def serving(
     routes: Iterable[web.RouteDef] = (),
     guarded: Callable[[RequestHandler], RequestHandler] = refuse_websites,
 ) -> AsyncIterator[int | None]:
-    """Serve while the context lasts. Gives the port, which the system chooses if 0 is configured.
+    """Serve the status API for the duration of the context, and yield the port on which it listens.
 
-    `guarded`: wraps a handler so that only authorised visitors see the node's status. Everything else is open to
+    `guarded` wraps the `/status` handler to restrict access. The health and metrics routes are always open, for process
     supervisors and Prometheus.
 
-    Without a configuration nothing is served, and there is no port. Raises ConfigError(INVALID_CONFIG) if it can't
-    listen there.
+    If `config` is None, nothing is served and None is yielded. Raises `ConfigError(INVALID_CONFIG)` if the address
+    cannot be bound.
     """
     if config is None:
         yield None
@@ -114,7 +118,7 @@ async def serving(
 
 @web.middleware
 async def _redacting(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
-    """Remove known secrets from every JSON response. `json_answer` redacts its long bodies while it writes them."""
+    """Remove known secrets from every JSON response. Streamed bodies are redacted while they are written."""
     response = await handler(request)
     if (
         isinstance(response, web.Response)
@@ -126,9 +130,9 @@ async def _redacting(request: web.Request, handler: RequestHandler) -> web.Strea
 
 
 def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
-    """Accept a connection. If there are too many, the oldest are closed: probes are short, and only a crowd stays."""
+    """Accept a connection, closing the oldest ones if there are too many. Health probes are brief, so they get through."""
     server = runner.server
-    if server is None:  # it is stopping, and accepts nobody
+    if server is None:  # the server is shutting down
         return asyncio.Protocol()
     connections = server.connections
     for oldest in connections[: max(0, len(connections) - MAX_CONNECTIONS + 1)]:
@@ -165,11 +169,11 @@ def _routes(
 
 
 async def json_answer(data: Any) -> web.Response:
-    """The data as JSON of any length, which is written and sent while the node works on.
+    """Build a JSON response of any size without blocking the event loop.
 
-    Asynchronous iterators in it become lists, and need no memory for what is written.
+    Async iterators in `data` are written as arrays, one item at a time, so their items are not all held in memory.
     """
-    # aiohttp sends this type in parts.
+    # aiohttp sends a BytesIO body in chunks.
     body = BytesIO()
     await _write(data, body, LoopShare())
     body.seek(0)
@@ -177,7 +181,7 @@ async def json_answer(data: Any) -> web.Response:
 
 
 async def _write(data: Any, body: BytesIO, share: LoopShare) -> None:
-    """Write what holds lists of objects part by part."""
+    """Write `data` as JSON, serializing nested objects and lists piece by piece and yielding between pieces."""
     if isinstance(data, dict) and _is_deep(data):
         for number, (name, value) in enumerate(data.items()):
             body.write(f"{', ' if number else '{'}{json.dumps(name)}: ".encode())
@@ -208,12 +212,12 @@ async def _each(items: Iterable[Any]) -> AsyncIterator[Any]:
 
 
 def is_website(host: str, peer: str | None, own: str) -> bool:
-    """Does a request from this machine ask for a name on the internet?
+    """Return True if a request from this machine names a public host in its Host header, which suggests DNS rebinding.
 
-    A foreign website can have its own name pointed at 127.0.0.1 (DNS rebinding). A browser on this machine then reads
-    the node's answers for it. The Host header still has the website's name.
+    In a DNS rebinding attack, a website points its own name at 127.0.0.1, so that a local browser reads the node's
+    responses on its behalf. The Host header then still contains the website's name.
 
-    `host`: the header. `peer`: the address that the request comes from. `own`: this machine's name.
+    `host` is the Host header, `peer` is the client's address, and `own` is this machine's host name.
     """
     name = name_in(host).rstrip(".").lower()
     is_public = "." in name and not name.endswith(".localhost") and name != own.lower()
@@ -221,13 +225,13 @@ def is_website(host: str, peer: str | None, own: str) -> bool:
 
 
 def name_in(host: str) -> str:
-    """A Host header without its port."""
+    """Return the host name in a Host header, without the port."""
     name, _, port = host.rpartition(":")
     return (name if port.isdecimal() else host).strip("[]")
 
 
 def is_loopback(address: str) -> bool:
-    """Is this a loopback address? False for what is no address."""
+    """Return True if `address` is a loopback IP address, and False for any other string."""
     return _is_address(address) and ip_address(address).is_loopback
 
 

@@ -1,10 +1,10 @@
-"""Traces of nodes' work.
+"""Distributed tracing of executions across agents and aggregators.
 
-An execution is one trace, and the trace's id is the first half of the execution's id: so all nodes use the same trace
-without agreeing on it, and users can find it. Messages carry W3C Trace Context's `traceparent`. A peer's value is only
-a hint: see `SpanContext.of_peer`.
+Each execution is one trace, whose ID is the first half of the execution ID. All nodes therefore use the same trace
+without coordination, and users can look it up. Messages carry a W3C Trace Context `traceparent`, which receivers
+validate (see `SpanContext.from_traceparent`).
 
-Spans are reported when they end. Only `otlp.py` knows the collector; `tracing_setup.py` imports it on demand.
+Spans are reported when they end. Only `otlp.py` talks to the collector, and `tracing_setup.py` imports it on demand.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from hourglass.workflow.identifiers import ExecutionId
 TRACE_ID_BYTES = 16
 SPAN_ID_BYTES = 8
 TRACEPARENT = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-01")
-"""https://www.w3.org/TR/trace-context/#traceparent-header, for a sampled span."""
+"""Matches the `traceparent` header of a sampled span: https://www.w3.org/TR/trace-context/#traceparent-header"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +35,12 @@ class SpanContext:
 
     @classmethod
     def new(cls, execution: ExecutionId) -> "SpanContext":
-        """The context of a new span."""
+        """Create the context of a new span in the execution's trace."""
         return cls(trace_id_of(execution), new_span_id())
 
     @classmethod
     def of_peer(cls, traceparent: str | None, execution: ExecutionId) -> "SpanContext | None":
-        """The context in a peer's message; None if it is missing, invalid or for another trace."""
+        """Parse a peer's `traceparent`. Return None if it is missing, invalid or belongs to another execution's trace."""
         said = TRACEPARENT.fullmatch(traceparent or "")
         if said is None:
             return None
@@ -49,17 +49,17 @@ class SpanContext:
 
     @property
     def traceparent(self) -> str:
-        """The header's value."""
+        """The context formatted as a W3C `traceparent` header value."""
         return f"00-{self.trace_id:032x}-{self.span_id:016x}-01"
 
 
 def new_span_id() -> int:
-    """Any number but 0, which means none. It need not be secret; forked processes draw different ones."""
+    """Return a random non-zero span ID. It need not be secret, and forked processes generate different IDs."""
     return random.getrandbits(8 * SPAN_ID_BYTES) or 1
 
 
 def trace_id_of(execution: ExecutionId) -> int:
-    """The first 32 of the id's 64 digits. Ids of executions and tasks are hashes, so half of one is random enough."""
+    """Return the first 16 bytes of the execution ID. Execution and task IDs are hashes, so the prefix is random."""
     return int.from_bytes(execution[:TRACE_ID_BYTES], "big")
 
 
@@ -68,40 +68,40 @@ Attributes = Mapping[str, str | int]
 
 @dataclass(slots=True)
 class Span:
-    """One step of a trace. It has no payload, result or secret, and its attributes must not have any."""
+    """One operation in a trace. Its attributes must not contain payloads, results or secrets."""
 
     name: str
-    """One of a few names, since collectors group by it."""
+    """The operation's name. It comes from a small fixed set, because collectors group spans by name."""
     context: SpanContext
     parent: SpanContext | None
     attributes: Attributes
     began: float = field(default_factory=lambda: asyncio.get_running_loop().time())
-    """The event loop's time, as for all times in nodes."""
+    """The start time on the event loop's clock."""
     ended: float | None = None
-    """None: it ends when it is reported."""
+    """The end time. If None, the span ends when it is reported."""
     reason: Reason | None = None
-    """Why it failed."""
+    """The reason code if the operation failed."""
 
     def child(self, name: str) -> "Span":
-        """A new span below this one, which starts now."""
+        """Start a child span with the same attributes."""
         context = SpanContext(self.context.trace_id, new_span_id())
         return Span(name, context, self.context, self.attributes)
 
 
 class Tracer(Protocol):
-    """Reports spans. It never waits or raises; what it can't send is dropped."""
+    """Exports spans. Its methods never block or raise, and spans that cannot be exported are dropped."""
 
     def follows(self, execution: ExecutionId) -> bool:
-        """Whether this execution is traced. All nodes with the same settings agree."""
+        """Return True if the execution is sampled. Nodes with the same settings sample the same executions."""
         ...
 
     def tell(self, span: Span) -> None:
-        """Report a span that has ended. Call it only in the event loop's thread."""
+        """Report a finished span. Must be called from the event loop's thread."""
         ...
 
 
 class _Nobody:
-    """Traces nothing, so that no spans are made."""
+    """A tracer that samples nothing, so that no spans are created."""
 
     def follows(self, execution: ExecutionId) -> bool:
         return False
@@ -115,7 +115,7 @@ NOBODY: Tracer = _Nobody()
 
 @contextmanager
 def step(tracer: Tracer, span: Span | None) -> Iterator[None]:
-    """Report the span when the block ends, with the error if it fails; None: no span."""
+    """Report `span` when the block exits, with the reason code of any `HourglassError`. Does nothing if `span` is None."""
     try:
         yield
     except HourglassError as error:
@@ -128,7 +128,7 @@ def step(tracer: Tracer, span: Span | None) -> Iterator[None]:
 
 
 def about(slot: ObservationSlot | Slot) -> dict[str, str | int]:
-    """The attributes by which spans can be found."""
+    """Return the span attributes that identify a slot: execution, phase, attempt and tick."""
     found: dict[str, str | int] = {
         "hourglass.execution": f"0x{slot.execution_id.hex()}",
         "hourglass.phase": slot.phase_index,

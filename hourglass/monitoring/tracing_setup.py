@@ -10,9 +10,10 @@ from hourglass.monitoring.tracing import NOBODY, Tracer
 
 @asynccontextmanager
 async def tracing(config: TracingConfig | None, kind: str, name: str) -> AsyncIterator[Tracer]:
-    """A tracer while the context lasts; without settings it drops everything.
+    """Run a tracer for the duration of the context. Yields a no-op tracer if `config` is None.
 
-    `kind`: agent or aggregator; `name`: which one. Raises ConfigError(KEY_UNUSABLE) for headers that can't be read.
+    `kind` is "agent" or "aggregator", and `name` identifies the instance. Raises `ConfigError(KEY_UNUSABLE)` if the
+    headers file cannot be read.
     """
     if config is None:
         yield NOBODY
@@ -20,7 +21,7 @@ async def tracing(config: TracingConfig | None, kind: str, name: str) -> AsyncIt
     from hourglass.monitoring.otlp import FAREWELL_S, OtlpTracer
 
     tracer = OtlpTracer(config, kind, name)
-    # Not in a task group, which would wrap the error that ends the node.
+    # Avoid a task group, which would wrap the exception that stops the node in an exception group.
     work = asyncio.create_task(tracer.work(), name="traces")
     try:
         yield tracer

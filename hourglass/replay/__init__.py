@@ -1,6 +1,6 @@
-"""A recorded execution, replayed offline by the same code that works it in production.
+"""Offline replay of a recorded execution, using the same code that runs in production.
 
-`recording` and `recording_file` hold what chain and bus have about it. `replaying` feeds that to the agent's and the
-aggregator's pure cores and compares the results; `new_code` does so with new handlers. Nothing here asks a chain or a
-bus: `hourglass.cli.executions.recorder` does.
+`recording` and `recording_file` define the recording, which holds the execution's chain events and bus messages.
+`replaying` feeds a recording to the agent's and the aggregator's pure cores and compares the results. `new_code` does
+the same with new handler code. Recordings are created by `hourglass.cli.executions.recorder`.
 """

@@ -1,8 +1,9 @@
-"""What an aggregator decides about an attempt, by its own code: a `PhaseSession` gets the recorded answers again.
+"""Replays the aggregator's side of a phase attempt by feeding the recorded responses to a `PhaseSession`.
 
-Answers come in order and with their times. The chain's clock follows from aggregators' own messages: one that asks for
-a tick has seen that it is due. An answer that comes before the session can use it is repeated when the session asks,
-as agents do from their journals. So differences of milliseconds between then and now change nothing.
+Responses are delivered in order, with their recorded times. Chain time is inferred from aggregators' own messages: a
+request for a tick shows that the tick was due. A response that arrives before the session can use it is delivered again
+when the session requests it, just as agents resend from their journals. Millisecond differences in timing therefore do
+not affect the outcome.
 """
 
 from collections import deque
@@ -40,23 +41,23 @@ SECOND_MS = 1_000
 NEVER = float("inf")
 Answer = Observation | Attestation
 MAX_WAKES = 64
-"""Wake-ups in a row without an answer: without news a session does nothing new, however long it lasts."""
+"""Maximum number of consecutive timer wake-ups. Without new responses, further wake-ups change nothing."""
 
 
 @dataclass(frozen=True, slots=True)
 class Decided:
-    """The result that a session submits."""
+    """The result that the replayed session submitted."""
 
     round: Round
     result: bytes
     stake: StakeWeight
-    """Behind it, in the table's first column."""
+    """The signers' total stake, in the table's first stake weight type."""
     after_s: float
-    """Seconds since the first message about the attempt."""
+    """Seconds from the attempt's first message to the decision."""
 
 
 def decide(attempt: RecordedAttempt, backend: Backend, entropy: Entropy) -> Decided | None:
-    """What an aggregator decides that gets the recorded answers; None if no quorum signed one result."""
+    """Return the result that an aggregator would submit given the recorded responses, or None without a quorum."""
     replay = _SessionReplay(attempt, PhaseSession(attempt.terms), backend, entropy)
     replay.run()
     return replay.decided
@@ -70,12 +71,12 @@ class _SessionReplay:
     entropy: Entropy
     decided: Decided | None = None
     _answers: dict[Answer, None] = field(default_factory=dict)
-    """In agents' journals by now. Repeated ones are in it once."""
+    """The distinct responses delivered so far, which agents would resend from their journals."""
     _began: float = 0.0
     _wake_at: float = NEVER
 
     def run(self) -> None:
-        """Until it has decided, or there are no more messages."""
+        """Deliver the recorded messages until the session decides or the messages run out."""
         messages = self.attempt.messages
         if not messages:
             return
@@ -92,7 +93,7 @@ class _SessionReplay:
         self._sleep(now, NEVER)
 
     def _sleep(self, now: float, until: float) -> None:
-        """Wake the session whenever it asked for that, until this time or until it has decided."""
+        """Fire the session's timers up to the time `until`, stopping early if the session decides."""
         for _ in range(MAX_WAKES):
             if self._wake_at == NEVER or self._wake_at > until or self.decided is not None:
                 return
@@ -110,7 +111,7 @@ class _SessionReplay:
                 self._receive(ClockMoved(self._while_open(_chain_time(message, self.attempt.terms))), now)
 
     def _while_open(self, at: ChainTime | None) -> ChainTime:
-        """This chain time, but at most the deadline."""
+        """Clamp a chain time to the attempt's deadline. None maps to the deadline."""
         deadline = self.attempt.terms.started.deadline
         return deadline if at is None else min(at, deadline)
 
@@ -121,7 +122,7 @@ class _SessionReplay:
                 effects.extend(self.session.receive(outcome, now))
 
     def _perform(self, effect: Effect, now: float) -> tuple[Event, ...]:
-        """Do what `aggregator.session_driver` does, but send nothing: transactions and messages were sent long ago."""
+        """Perform an effect as `aggregator.session_driver` would, but without sending messages or transactions."""
         match effect:
             case PublishRequest(PhaseRequest() as request):
                 return tuple(_event_of(one) for one in self._answers if _answers(one, request))
@@ -160,14 +161,14 @@ def _event_of(answer: Answer) -> Event:
 
 
 def _answers(answer: Answer, request: PhaseRequest) -> bool:
-    """Does an agent repeat this answer at this request?"""
+    """Return True if an agent would resend this response when it receives the request."""
     slot = answer.slot.observation_slot if isinstance(answer, Attestation) else answer.slot
     asked = not request.wanted or answer.operator in request.wanted
     return asked and slot == request.slot
 
 
 def _chain_time(message: Message, terms: AttemptTerms) -> ChainTime:
-    """The earliest chain time at which an honest aggregator sends this."""
+    """Return the earliest chain time at which an honest aggregator would send this message."""
     slot, began, length_s = message.slot, terms.started_at, terms.length_s
     if slot.tick and terms.plan.ticks:
         schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)

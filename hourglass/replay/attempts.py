@@ -1,4 +1,4 @@
-"""A recording's phase attempts: the chain's events, the messages about each, and what a quorum decided in it."""
+"""Splits a recording into phase attempts, each with its chain events, bus messages and certified results."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -30,37 +30,39 @@ ENDS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
 
 @dataclass(frozen=True, slots=True)
 class RecordedAttempt:
-    """One phase attempt."""
+    """The recorded events and messages of one phase attempt."""
 
     events: AttemptEvents[RecordedEvent]
     terms: AttemptTerms
-    """`me` is the aggregator whose transaction completed it, else the first that the contract lists."""
+    """The attempt's parameters. `terms.me` is the submitter if it is allowlisted, else the first allowlisted
+    aggregator.
+    """
     messages: tuple[RecordedMessage, ...]
-    """Oldest first."""
+    """The attempt's bus messages, oldest first."""
 
     @property
     def status(self) -> PhaseStatus:
-        """What its latest event left: ACTIVE also if it ended with its execution."""
+        """The phase status after the attempt's last event. It stays ACTIVE if the execution ended during the attempt."""
         return self.events.execution.phase(self.terms.slot.phase_index).status
 
     @property
     def ended_at(self) -> ChainTime | None:
-        """None: it was still open when it was recorded."""
+        """The chain time at which the attempt ended, or None if it was still open when recorded."""
         return None if self.events.last is None else self.events.last.at
 
     @property
     def completed(self) -> PhaseCompleted | None:
-        """What the contract took, if it took a result."""
+        """The attempt's `PhaseCompleted` event, or None if the contract accepted no result."""
         return self.events.completed
 
     @property
     def certificate(self) -> bytes:
-        """ABI-encoded; empty if it is not in the recording."""
+        """The attempt's ABI-encoded certificate, or empty bytes if the recording does not have it."""
         return b"" if self.events.last is None else self.events.last.certificate
 
 
 def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
-    """In the order in which they started. Raises ValueError for events that cannot have happened so."""
+    """Return the recording's attempts in start order. Raises `ValueError` if the events are inconsistent."""
     _check_events(recording)
     tables = {(one.operator_set, one.reference_timestamp): one for one in recording.tables}
     messages: dict[ObservationSlot, list[RecordedMessage]] = defaultdict(list)
@@ -73,7 +75,7 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
         table = tables.get((started.operator_set, started.reference_timestamp))
         if table is None:
             raise ValueError(
-                f"it lacks the operator table of {started.operator_set} at {started.reference_timestamp}"
+                f"the recording lacks the operator table of {started.operator_set} at {started.reference_timestamp}"
             )
         slot = phase_slot(recording.chain_id, recording.state_machine, started)
         inputs, completed = events.inputs(phase), events.completed
@@ -97,12 +99,12 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
 
 
 def check_recording(recording: Recording) -> None:
-    """Raise ValueError unless it can be replayed, and all of it is about one execution."""
+    """Raise `ValueError` unless the recording can be replayed and covers exactly one execution."""
     if not recording.events or not isinstance(recording.events[0].event, WorkflowExecutionStarted):
-        raise ValueError("its first event does not start an execution")
+        raise ValueError("the recording's first event does not start an execution")
     attempts_of(recording)
     if any(one.message.slot.execution_id != recording.execution_id for one in recording.messages):
-        raise ValueError("a message in it is about another execution")
+        raise ValueError("the recording contains a message about another execution")
 
 
 def _aggregator(completed: PhaseCompleted | None, listed: tuple[Address, ...]) -> Address:
@@ -115,32 +117,34 @@ def _check_events(recording: Recording) -> None:
     definition, events = recording.workflow.definition, [one.event for one in recording.events]
     for event in events:
         if event.execution_id != recording.execution_id:
-            raise ValueError("an event in it is about another execution")
+            raise ValueError("the recording contains an event of another execution")
         if getattr(event, "phase_index", 0) >= len(definition.phases):
             raise ValueError(f"the definition has no phase {getattr(event, 'phase_index', 0)}")
         if isinstance(event, PhaseFellBack) and not _is_fallback(event, definition):
-            raise ValueError(f"phase {event.phase_index} has another fallback")
+            raise ValueError(
+                f"the recorded fallback of phase {event.phase_index} differs from the definition"
+            )
     if any(isinstance(event, ENDS) for event in events[:-1]):
-        raise ValueError("something happens after the execution's end")
+        raise ValueError("the recording contains events after the end of the execution")
 
 
 def _is_fallback(event: PhaseFellBack, definition: WorkflowDefinition) -> bool:
     return definition.phases[event.phase_index].fallback == event.fallback_phase
 
 
-# ── What a quorum decided ─────────────────────────────────────────────────────────────────────────────
+# ── Certified results ─────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
 class DecidedSlot:
-    """A slot in which a quorum signed this result: the whole phase's, or a tick's."""
+    """A slot and the result that a quorum signed in it, for a whole phase or for one tick."""
 
     slot: Slot
     result: bytes
 
 
 def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
-    """The certified ticks of its series, as far as recorded, then the phase itself; nothing without a result."""
+    """Return the attempt's recorded certified ticks, then the phase's own result. Empty if the attempt has no result."""
     completed, terms = attempt.completed, attempt.terms
     if completed is None:
         return ()

@@ -1,4 +1,4 @@
-"""What a replay finds."""
+"""Data types for the findings of a replay."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -8,18 +8,18 @@ from hourglass.replay.attempts import RecordedAttempt
 
 
 class ReplayVerdict(Enum):
-    """On one thing that was computed again."""
+    """The outcome of comparing a recomputed value with the recorded one."""
 
     EXACT = "exact"
-    """It is the same, to the bit."""
+    """The recomputed value is identical to the recorded value."""
     DIFFERS = "differs"
     GAP = "gap"
-    """The recording lacks what it takes to tell."""
+    """The recording lacks the data needed for the comparison."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplayFinding:
-    """One thing that was computed again."""
+    """The result of one replay check: its subject, its verdict and an explanation."""
 
     what: str
     verdict: ReplayVerdict
@@ -35,21 +35,21 @@ class ReplayedAttempt:
 
 
 def exact(what: str, detail: str) -> ReplayFinding:
-    """It is the same."""
+    """Create a finding for a recomputed value that matches the recording."""
     return ReplayFinding(what, ReplayVerdict.EXACT, detail)
 
 
 def differs(what: str, detail: str) -> ReplayFinding:
-    """It is not."""
+    """Create a finding for a recomputed value that differs from the recording."""
     return ReplayFinding(what, ReplayVerdict.DIFFERS, detail)
 
 
 def gap(what: str, detail: str) -> ReplayFinding:
-    """The recording cannot tell."""
+    """Create a finding for a check that the recording has too little data for."""
     return ReplayFinding(what, ReplayVerdict.GAP, detail)
 
 
 def shown(value: bytes) -> str:
-    """A result of unknown type: numbers and text as such, as many bytes of all else as can be compared."""
+    """Format a result of unknown type for display: numbers and text as they are, and anything else as hex."""
     reading = read(value)
     return reading.brief if reading.form in ("number", "text") else hexadecimal(value)

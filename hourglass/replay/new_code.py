@@ -1,7 +1,8 @@
-"""New handler code on recorded inputs: would operators that run it have signed what a quorum signed then?
+"""Runs new handler code on recorded inputs, to check whether it reproduces the results that a quorum signed.
 
-Each phase gets its recorded inputs, so one difference never causes another. Deterministic handlers run, and reducers
-of phases that observe. Handlers that observe do not run: the world has changed since.
+Each phase gets its recorded inputs, so a difference in one phase does not propagate to others. Deterministic handlers
+and reducers are run. Handlers that observe external data are not run, because that data has changed since the
+recording.
 """
 
 from collections import defaultdict
@@ -27,13 +28,13 @@ from hourglass.workflow.trigger_rules import chain_events
 from messages.types import Proposal
 
 MAX_CHARACTERS = 120
-"""Characters of a result that are shown."""
-NO_TICKS = "no tick is in the recording"
+"""Maximum number of characters of a result that are displayed."""
+NO_TICKS = "the recording contains no ticks"
 
 
 @dataclass(frozen=True, slots=True)
 class RerunResult:
-    """One result, by the recorded code and by the new one."""
+    """A comparison of one recorded result with the result of the new code."""
 
     phase_index: PhaseIndex
     phase: str
@@ -41,13 +42,13 @@ class RerunResult:
     tick: Tick
     verdict: ReplayVerdict
     recorded: str
-    """The value that the new code's types decode."""
+    """The recorded result, decoded with the new code's types."""
     now: str
-    """The same of the new result, or why there is none."""
+    """The new code's result, decoded the same way, or the reason why there is none."""
 
 
 async def rerun(recording: Recording, workflow: Workflow, tools: ReplayTools) -> tuple[RerunResult, ...]:
-    """Every result of the execution. The handlers of `tools` are those of `workflow`."""
+    """Recompute every result of the execution with new code. `tools.handlers` must be the handlers of `workflow`."""
     results: list[RerunResult] = []
     for attempt in attempts_of(recording):
         if attempt.terms.plan.ticks:
@@ -58,7 +59,7 @@ async def rerun(recording: Recording, workflow: Workflow, tools: ReplayTools) ->
 
 
 async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: ReplayTools) -> list[RerunResult]:
-    """Compare a CONTINUOUS phase tick by tick: its result follows from those."""
+    """Compare a CONTINUOUS phase tick by tick, because the phase's result is derived from its ticks."""
     ticks = [decided for decided in decided_slots(attempt) if decided.slot.tick] or verified_ticks(
         attempt, tools
     )
@@ -80,7 +81,7 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
     for recorded_message in attempt.messages:
         if isinstance(recorded_message.message, Proposal):
             proposals[recorded_message.message.slot.tick].append(recorded_message)
-    # Times are measured from the first message.
+    # Keep the first message, because times are measured from it.
     first = attempt.messages[:1]
     return [
         await _rerun(tick, replace(attempt, messages=(*first, *proposals[tick.slot.tick])), workflow, tools)
@@ -104,23 +105,29 @@ async def _rerun(
     try:
         value = await result_in(slot, attempt, tools, one.result)
     except ChainError as error:
-        return compared(ReplayVerdict.GAP, recorded, f"what it read could not be read again: {error}")
+        return compared(
+            ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
+        )
     except (HandlerError, RefusedError) as error:
         if isinstance(error, ChainReadError) and error.reason is not Reason.TOO_MANY_READS:
-            return compared(ReplayVerdict.GAP, recorded, f"what it read could not be read again: {error}")
+            return compared(
+                ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
+            )
         if tools.past is None and _awaits_event(defined):
             return compared(
-                ReplayVerdict.GAP, recorded, "it waited for an event: --network names the chain that has it"
+                ReplayVerdict.GAP,
+                recorded,
+                "the phase waited for an event: pass --network to read the event from the chain",
             )
         return compared(ReplayVerdict.DIFFERS, recorded, f"{error.reason.code}: {error.detail}")
     if value is None:
-        return compared(ReplayVerdict.GAP, recorded, "its proposal is not in the recording")
+        return compared(ReplayVerdict.GAP, recorded, "the proposal is not in the recording")
     now = _decoded(value, phase, slot.tick)
     if value == one.result:
         return compared(ReplayVerdict.EXACT, recorded, now)
     if now == recorded:
-        # What is shown of them is cut off before they differ.
-        now += f" another from byte {alike(value, one.result)} on"
+        # The displayed values are truncated before the first difference.
+        now += f" differs from byte {alike(value, one.result)} on"
     return compared(ReplayVerdict.DIFFERS, recorded, now)
 
 
@@ -132,7 +139,7 @@ def _awaits_event(phase: PhaseDefinition) -> bool:
 
 
 def _decoded(value: bytes, phase: Phase[object], tick: Tick) -> str:
-    """The value in its type's words; like any other result if it is of another type."""
+    """Format a value using the phase's declared type, falling back to generic formatting if it cannot be decoded."""
     ending, kind = "", phase.result_type
     if tick:
         observed = certified_value(value)

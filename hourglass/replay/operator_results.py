@@ -1,7 +1,8 @@
-"""What an operator signs in a slot, by the agent's own code: a `Duty` gets the recorded messages again.
+"""Recomputes the result that an operator signs in a slot, by feeding the recorded messages to the agent's `Duty`.
 
-The duty checks, runs the handler or the reducer, and asks for a signature: that is the answer. The chain looks as it
-did when the slot was decided. There is no journal and no key, and nothing is signed.
+The duty runs its checks and the handler or reducer, then requests a signature. The replay captures the result from that
+request. The duty sees the chain state as of the time the slot was decided. No journal or key is used, and nothing is
+signed.
 """
 
 from collections.abc import Iterable
@@ -46,26 +47,26 @@ Question = PhaseRequest | Proposal | SeriesProposal
 
 @dataclass(frozen=True, slots=True)
 class ReplayTools:
-    """What the replayed cores need besides the recorded attempt."""
+    """The dependencies that a replay needs in addition to the recorded attempt."""
 
     workflow: RegisteredWorkflow
     handlers: Handlers
     backend: Backend
     entropy: Entropy
     past: PastChain | None = None
-    """The answers for handlers that read the chain."""
+    """Access to historical chain state, for handlers that read the chain. None for an offline replay."""
 
 
 async def result_in(
     slot: Slot, attempt: RecordedAttempt, tools: ReplayTools, recorded: bytes
 ) -> bytes | None:
-    """The result that an honest operator signs in this slot; None if no proposal for it was recorded.
+    """Return the result that an honest operator signs in this slot, or None if no proposal for the slot was recorded.
 
-    Operators accept one proposal per round, but an aggregator that restarted, or lies, makes two. So the one that gives
-    the `recorded` result counts, if there is one.
+    Operators accept one proposal per round, but a restarted or Byzantine aggregator can send several. If any proposal
+    yields the `recorded` result, that proposal is used.
 
-    Raises RefusedError if an operator would refuse, HandlerError if the handler or the reducer fails, ChainError if the
-    inputs are only on the chain.
+    Raises `RefusedError` if an operator would refuse, `HandlerError` if the handler or reducer fails, and `ChainError`
+    if the inputs are available only on chain.
     """
     if not attempt.terms.plan.observes:
         return await _result(attempt.terms.request(attempt.terms.slot), attempt, tools, 0.0)
@@ -79,7 +80,7 @@ async def result_in(
         try:
             value = await _result(message, attempt, tools, known_s)
         except RefusedError as error:
-            # Anybody may have sent it; operators may have accepted another one.
+            # Anyone could have sent this proposal, and operators may have accepted a different one.
             refusal = refusal or error
             continue
         if value == recorded:
@@ -110,7 +111,7 @@ def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[Decided
 
 
 def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
-    """Is there a proposal for this slot with a valid signature, whichever aggregator's turn it was?"""
+    """Return True if the slot has a validly signed proposal, whether or not its sender was the leader."""
     return any(
         recover_signer(digest_of(one.message), one.message.signature) == one.message.aggregator
         for one in attempt.messages
@@ -129,104 +130,109 @@ async def _result(question: Question, attempt: RecordedAttempt, tools: ReplayToo
     io = ReplayIO(me, evidence, attempt.ended_at or terms.started.deadline, tools)
     await Duty(me, io, slot).answer(question)
     if io.result is None:
-        raise AssertionError("a new duty answers or refuses")
+        raise AssertionError("a new duty must either produce a result or refuse")
     return io.result
 
 
 @dataclass(slots=True)
 class ReplayIO:
-    """An `OperatorIO` with the recording in place of the journal, the chain and the outside world."""
+    """An `OperatorIO` that uses the recording instead of the journal, the chain and external data sources."""
 
     me: Identity
     evidence: Evidence
     ended_at: ChainTime
     tools: ReplayTools
     result: bytes | None = None
-    """What the duty wanted to sign."""
+    """The result for which the duty requested a signature."""
 
     async def recall(self, slot: ObservationSlot) -> SignedBefore:
-        """Nothing."""
+        """Report that nothing was signed before, because a replay has no journal."""
         return SignedBefore(None, ())
 
     @property
     def signing(self) -> Self:
-        """This object, which has no key."""
+        """The signing interface, which this object implements without a key."""
         return self
 
     async def look(self, slot: ObservationSlot, message: Message) -> Evidence:
-        """What the chain said when the slot was decided."""
+        """Return the chain state as of the time the slot was decided."""
         return self.evidence
 
     async def check_cause(self, origin: Origin) -> None:
-        """Accept the cause: a quorum verified it, and recordings hold no other contract's events."""
+        """Accept the execution's cause. A quorum has verified it, and recordings do not include other contracts'
+        events.
+        """
 
     def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
-        """Do nothing: observations are in the recording."""
+        """Do nothing, because a replay takes observations from the recording."""
 
     def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
-        """Nothing is worked ahead here."""
+        """Do nothing, because a replay does not execute speculatively."""
 
     def built_on(self, slot: ObservationSlot) -> None:
-        """Nothing was."""
+        """Return None, because a replay has no speculative results to depend on."""
 
     async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met:
-        """It held: a quorum has signed so, and its source may say something else by now."""
+        """Treat the condition as met. A quorum has signed that it held, and its data source may have changed since."""
         return Met()
 
     def look_again_later(self, request: PhaseRequest, evidence: Evidence) -> bool:
-        """Never."""
+        """Return False, because a replay never polls a condition again."""
         return False
 
     async def work(self, request: PhaseRequest, evidence: Evidence, met: Met) -> bytes:
-        """What the handler returns now. Raises HandlerError, and ChainError for what it can't read again."""
+        """Run the handler. Raises `HandlerError`, or `ChainError` if its chain reads cannot be repeated."""
         code, past = CodeRun(request, evidence, self.me.operator), self.tools.past
         if past is not None:
             code = await past.knowing(code, self.ended_at, self.me, self.tools.handlers)
         return await self.tools.handlers.run(code)
 
     async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes:
-        """What the reducer returns now. Raises HandlerError."""
+        """Run the reducer on the proposal's observations. Raises `HandlerError`."""
         return await self.tools.handlers.reduce(proposal, evidence)
 
     async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
-        """Whether the ticks' signatures hold."""
+        """Return True if the signatures of the tick certificates are valid."""
         entropy = self.tools.entropy(COEFFICIENT_BYTES * len(ticks))
         return are_signed(ticks, scope, self.tools.backend, entropy)
 
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
-        """Never asked: observations are in the recording."""
-        raise AssertionError("handlers that observe are not run again")
+        """Raise `AssertionError`, because a replay takes observations from the recording and never creates them."""
+        raise AssertionError("a replay must not run handlers that observe external data")
 
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation:
-        """Takes note of the result, and signs nothing."""
+        """Capture the result, and return an attestation with an empty signature."""
         self.result = unsigned.result
         return unsigned.signed(self.me.operator, b"")
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
-        """Observations are in the recording."""
+        """Do nothing, because a replay takes observations from the recording."""
 
     async def publish(self, answer: Answer) -> None:
-        """To nobody."""
+        """Discard the response, because a replay has no bus."""
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
-        """Raises RefusedError."""
+        """Raise the duty's rejection as a `RefusedError`."""
         raise RefusedError(objection.reason, objection.detail)
 
 
 def _decided_at(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
-    """A time at which an operator could sign: the last second of a tick, or when the whole phase's result was mined."""
+    """Return a chain time at which an operator could have signed.
+
+    This is the last second of a tick, the start of a phase without observations, or else the end of the attempt.
+    """
     terms = attempt.terms
     if tick:
         schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
         return ChainTime(schedule.closes(tick) - 1)
     if not terms.plan.observes:
-        # A handler gets all the time until the deadline, as it did then.
+        # Give the handler the full time until the deadline, as in the original run.
         return terms.started_at
     return terms.started.deadline if attempt.ended_at is None else attempt.ended_at
 
 
 def _evidence(attempt: RecordedAttempt, workflow: RegisteredWorkflow, as_of: ChainTime) -> Evidence:
-    """What an agent read from the chain while the attempt was open."""
+    """Reconstruct the chain state that an agent read while the attempt was open."""
     terms, started = attempt.terms, attempt.terms.started
     view = PhaseView(
         as_of=as_of,

@@ -1,6 +1,6 @@
-"""Lets replayed handlers read the chain as of the block at which they read it first.
+"""Lets replayed handlers read the chain at the same block as in the original run.
 
-Recordings hold nothing of other contracts. The chain still has it, if the endpoint keeps states that old.
+Recordings do not include the state of other contracts, so the RPC endpoint must still have the state of that block.
 """
 
 from dataclasses import dataclass, replace
@@ -21,16 +21,17 @@ from hourglass.workflow.starting_event import event_in, whole_payload
 
 @dataclass(frozen=True, slots=True)
 class PastChain:
-    """The recorded chain, with all that was mined since."""
+    """Access to the historical state of the chain on which an execution was recorded."""
 
     chain: Chain
     deliveries: Address | None = None
-    """The contract that calls consumers, for phases that wait for such a call."""
+    """The address of the `Deliveries` contract, needed for phases that wait for a delivery."""
 
     async def knowing(self, code: CodeRun, ended_at: ChainTime, me: Identity, handlers: Handlers) -> CodeRun:
-        """The run with what the phase had waited for, and with the block as of which its handler reads.
+        """Return `code` with the data that the phase waited for and the block at which its handler reads the chain.
 
-        `code`: from the recording, which has times but no block numbers. Raises ChainError and HandlerError.
+        The recording has timestamps but no block numbers, so the blocks are looked up. Raises `ChainError` or
+        `HandlerError`.
         """
         evidence, phase = code.evidence, code.evidence.phase
         began, ended = await self._block_at(evidence.view.started_at), await self._block_at(ended_at)
@@ -43,7 +44,7 @@ class PastChain:
         return replace(code, point=point, awaited=met.awaited)
 
     async def _block_at(self, when: ChainTime) -> ReadBlock:
-        """The first block with this timestamp."""
+        """Return the first block at or after the timestamp, or the head block if there is none."""
         number, head = await self.chain.start_block(), await self.chain.head()
         first = await self.chain.block(BlockNumber(number))
         if first is None:
@@ -53,9 +54,9 @@ class PastChain:
 
 
 async def whole_payload_of(payload: bytes, past: PastChain | None) -> bytes | None:
-    """What handlers get in place of a payload that has only the hash of its event's data; None for any other payload.
+    """Rebuild a payload that contains only the hash of its event's data. Return None for any other payload.
 
-    Raises ChainError if nobody can tell the data.
+    Raises `ChainError` if the event's data cannot be read from the chain.
     """
     event = event_in(payload)
     if event is None or not event.is_by_hash:
@@ -63,5 +64,7 @@ async def whole_payload_of(payload: bytes, past: PastChain | None) -> bytes | No
     found = None if past is None else await found_on(past.chain, event)
     if found is None:
         detail = "The recording has only the hash of the event that started the execution"
-        raise ChainError(Reason.STATE_UNAVAILABLE, f"{detail}: --network names the chain that has it.")
+        raise ChainError(
+            Reason.STATE_UNAVAILABLE, f"{detail}: pass --network to read the event from the chain."
+        )
     return whole_payload(found[0])

@@ -1,4 +1,4 @@
-"""What a recording holds: everything that chain and bus have about one execution, and no secrets."""
+"""The data model of a recording: the chain events and bus messages of one execution, without secrets."""
 
 from dataclasses import dataclass, replace
 
@@ -12,52 +12,52 @@ from messages.wire import Message
 
 @dataclass(frozen=True, slots=True)
 class RecordedEvent:
-    """One of the contract's events."""
+    """A state machine event in a recording."""
 
     at: ChainTime
-    """Its block's timestamp."""
+    """The timestamp of the event's block."""
     event: ExecutionEvent
     certificate: bytes = b""
-    """The ABI-encoded certificate that a `PhaseCompleted` was mined with; empty if it was not found."""
+    """For a `PhaseCompleted` event, the ABI-encoded certificate from its transaction. Empty if it was not found."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordedMessage:
-    """A message on the bus. Repeated ones are recorded once."""
+    """A bus message in a recording. Duplicates are recorded once."""
 
     at_ms: int
-    """When it first came, in milliseconds since 1970 by the bus server's clock."""
+    """The time at which the message first arrived, in Unix milliseconds on the bus server's clock."""
     message: Message
 
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """One execution."""
+    """Everything that is needed to replay one execution."""
 
     chain_id: ChainId
     state_machine: Address
     taken_at: ChainTime
-    """The newest block's timestamp when it was recorded."""
+    """The timestamp of the head block when the recording was made."""
     workflow: RegisteredWorkflow
     aggregators: tuple[Address, ...]
-    """The aggregators that the contract listed when it was recorded."""
+    """The state machine's aggregator allowlist when the recording was made."""
     events: tuple[RecordedEvent, ...]
-    """In the chain's order; the first is `WorkflowExecutionStarted`."""
+    """The execution's events in chain order, starting with `WorkflowExecutionStarted`."""
     tables: tuple[AnyTable, ...]
-    """Every operator table that an attempt pinned."""
+    """The operator tables that the execution's attempts pinned."""
     messages: tuple[RecordedMessage, ...]
-    """Oldest first."""
+    """The execution's bus messages, oldest first."""
 
     @property
     def execution_id(self) -> ExecutionId:
-        """The execution that was recorded."""
+        """The ID of the recorded execution."""
         return self.events[0].event.execution_id
 
 
 def recordable(message: Message) -> Message:
-    """The message without what changes when it is repeated, and without what may quote a secret.
+    """Return the message without the fields that vary between resends or that may contain secrets.
 
-    A refusal's detail is the text of an error in the operator's own code: it may hold a URL with a key in it.
+    A refusal's detail is an error message from the operator's own code, and could contain a URL with an API key.
     """
     match message:
         case PhaseRequest():

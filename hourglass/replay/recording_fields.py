@@ -1,4 +1,4 @@
-"""How a recording's parts are written as msgpack values and read: with the shapes of `messages.fields` and more."""
+"""The msgpack encoding of a recording's parts, built on the shapes in `messages.fields`."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
@@ -58,12 +58,12 @@ from messages.fields import (
 )
 
 MAX_TRIGGERS = 16
-"""The contract's limit."""
+"""The contract's limit on the number of trigger accounts per workflow."""
 MAX_COLUMNS = 16
-"""Kinds of stake in a table."""
+"""Maximum number of stake weight types in an operator table."""
 MAX_ERROR_CHARACTERS = 128
 MAX_CERTIFICATE_BYTES = 1_048_576
-"""A thousand witnesses of a thousand bytes."""
+"""Maximum certificate size: enough for a thousand non-signer witnesses of a thousand bytes each."""
 
 
 def _boolean(value: object) -> bool:
@@ -78,7 +78,7 @@ def _numbered(kind: Callable[[int], Any], most: int) -> Shape:
 
 
 def fields_of(kind: type[Any], *shapes: Shape) -> Shape:
-    """A dataclass as the list of its fields, in order, without those that do not count in comparisons."""
+    """Build a shape that encodes a dataclass as the list of its fields, omitting fields with `compare=False`."""
     names = [field.name for field in fields(kind) if field.compare]
     named = dict(zip(names, shapes, strict=True))
     return row(kind, lambda value: tuple(getattr(value, name) for name in names), **named)
@@ -91,7 +91,7 @@ BIG = Shape(
     lambda value: int.from_bytes(WORD.unpack(value), "big"),
     WORD.schema,
 )
-"""A uint256, too large for msgpack's integers."""
+"""Encodes a uint256 as 32 bytes, because it is too large for a msgpack integer."""
 INDEX = UINT32_FIELD
 WEIGHTS = listed(BIG, MAX_COLUMNS)
 
@@ -194,4 +194,4 @@ EVENT = Shape(
     _read_event,
     {"type": "array", "minItems": 2, "maxItems": 2},
 )
-"""The contract's name of it, then its fields as `hourglass.workflow.events` orders them."""
+"""Encodes an event as its contract name, followed by its fields in the order of `hourglass.workflow.events`."""

@@ -1,9 +1,10 @@
-"""A recording as one file, which replays on any machine.
+"""The file format of a recording, which can be replayed on any machine.
 
-    {"v": 1, "t": "recording", "h": keccak256(content), "z": zlib(content)}        content: msgpack of the fields
+The file is the msgpack map `{"v": 1, "t": "recording", "h": keccak256(content), "z": zlib(content)}`, where `content`
+is the msgpack encoding of the recording's fields. docs/developers/replay.md lists the fields.
 
-It holds messages as they were sent, with their signatures: readers need not trust its author. The hash shows damage;
-a replay shows what was altered and hashed again. docs/developers/replay.md lists the fields.
+Messages are stored as they were sent, with their signatures, so readers need not trust the file's author. The hash
+detects corruption, and a replay detects content that was altered and hashed again.
 """
 
 import zlib
@@ -34,17 +35,17 @@ from messages.wire import unpack
 VERSION = 1
 KIND = "recording"
 MAX_CONTENT_BYTES = 64 * 1024 * 1024
-"""A hundred operators who answered at 168 ticks."""
+"""Maximum uncompressed size: enough for a hundred operators responding at each of 168 ticks."""
 MAX_FILE_BYTES = MAX_CONTENT_BYTES
 MAX_MESSAGES = 262_144
 MAX_VALUES = 8 * 1024 * 1024
-"""In all lists and maps. A file of some kilobytes could otherwise take gigabytes of memory."""
+"""Maximum total number of list and map entries. Otherwise a file of a few kilobytes could use gigabytes of memory."""
 MAX_AGGREGATORS = 1_024
 MAX_EVENTS = 4 * MAX_PHASES * MAX_ATTEMPTS
-"""Each attempt starts, may be triggered, ends, and may have a consequence."""
+"""Each attempt has at most four events: its start, its trigger, its end and a follow-up such as a fallback."""
 
 MESSAGE_AT = integer(2**32 * 1_000 - 1)
-"""In milliseconds, up to the largest block timestamp. Floats cannot tell much larger ones apart."""
+"""A message time in milliseconds, limited to the largest block timestamp so that floats represent it accurately."""
 _BYTES = up_to(wire.MAX_MESSAGE_BYTES)
 MESSAGE = Shape(wire.encode, lambda value: wire.decode(_BYTES.unpack(value)), _BYTES.schema)
 RECORDING = fields_of(
@@ -61,18 +62,18 @@ RECORDING = fields_of(
 
 
 def encode_recording(recording: Recording) -> bytes:
-    """The file's bytes. Raises ConfigError(RECORDING_UNUSABLE) for a recording that is too large."""
+    """Encode a recording as a file. Raises `ConfigError(RECORDING_UNUSABLE)` if the recording is too large."""
     try:
         content: bytes = msgpack.packb(RECORDING.pack(recording), use_bin_type=True)
     except DecodeError as error:
         raise _unusable(error.detail) from error
     if len(content) > MAX_CONTENT_BYTES:
-        raise _unusable(f"It has {len(content)} bytes; {MAX_CONTENT_BYTES} are allowed.")
+        raise _unusable(f"The recording has {len(content)} bytes, but the limit is {MAX_CONTENT_BYTES}.")
     return sealed(content)
 
 
 def sealed(content: bytes) -> bytes:
-    """The file with this content."""
+    """Compress the content and wrap it in the file envelope with its version and hash."""
     file = {
         "v": VERSION,
         "t": KIND,
@@ -84,12 +85,12 @@ def sealed(content: bytes) -> bytes:
 
 
 def decode_recording(data: bytes) -> Recording:
-    """The recording in these bytes. Raises ConfigError(RECORDING_UNUSABLE), which says what is wrong with it.
+    """Decode and validate a recording file. Raises `ConfigError(RECORDING_UNUSABLE)` if the file is invalid.
 
-    It can be replayed: its events are in a possible order, and every attempt has its operator table.
+    The returned recording can be replayed: its events are in a valid order, and every attempt has its operator table.
     """
     if len(data) > MAX_FILE_BYTES:
-        raise _unusable(f"It has {len(data)} bytes; {MAX_FILE_BYTES} are allowed.")
+        raise _unusable(f"The file has {len(data)} bytes, but the limit is {MAX_FILE_BYTES}.")
     content = unsealed(data)
     try:
         recording: Recording = RECORDING.unpack(_unpacked(content))
@@ -103,19 +104,23 @@ def decode_recording(data: bytes) -> Recording:
 
 
 def unsealed(data: bytes) -> bytes:
-    """A file's content, checked against its hash. Raises ConfigError(RECORDING_UNUSABLE)."""
+    """Extract a file's content and verify its hash. Raises `ConfigError(RECORDING_UNUSABLE)`."""
     file = _unpacked(data)
     if not isinstance(file, dict) or file.get("t") != KIND:
-        raise _unusable("It is no recording.")
+        raise _unusable("The file is not a recording.")
     version, packed, expected = file.get("v"), file.get("z"), file.get("h")
     if type(version) is not int or version != VERSION:
-        raise _unusable(f"Its version is {str(version)[:20]}, this release reads {VERSION}.")
+        raise _unusable(
+            f"The file has format version {str(version)[:20]}, but this release reads only version {VERSION}."
+        )
     if not isinstance(packed, bytes) or not isinstance(expected, bytes):
-        raise _unusable("It lacks its content or its hash.")
+        raise _unusable("The file lacks its content or its hash.")
     content = _inflated(packed)
     if keccak(content) != expected:
         says = expected[:WORD_BYTES].hex()
-        raise _unusable(f"Its content hashes to 0x{keccak(content).hex()}, and it says 0x{says}.")
+        raise _unusable(
+            f"The content hashes to 0x{keccak(content).hex()}, but the file's stored hash is 0x{says}."
+        )
     return content
 
 
@@ -124,9 +129,12 @@ def _inflated(packed: bytes) -> bytes:
     try:
         content = inflating.decompress(packed, MAX_CONTENT_BYTES)
     except zlib.error as error:
-        raise _unusable(f"Its content is damaged: {error}.") from error
+        raise _unusable(f"The compressed content is damaged: {error}.") from error
     if not inflating.eof or inflating.unused_data:
-        raise _unusable(f"Its content is cut off, or has more than {MAX_CONTENT_BYTES} bytes.")
+        raise _unusable(
+            "The compressed content is truncated, has trailing data, or expands to more than "
+            f"{MAX_CONTENT_BYTES} bytes."
+        )
     return content
 
 
@@ -134,7 +142,7 @@ def _unpacked(data: bytes) -> Any:
     try:
         return unpack(data, MAX_VALUES, max_array_len=MAX_MESSAGES, max_map_len=len("vthz"))
     except ValueError as error:
-        raise _unusable(f"It is not msgpack, or too much of it: {error}.") from error
+        raise _unusable(f"The data is not valid msgpack or exceeds the size limits: {error}.") from error
 
 
 def _unusable(detail: str) -> ConfigError:

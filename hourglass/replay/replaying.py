@@ -1,10 +1,12 @@
-"""Computes a recorded execution again and compares it with what the chain has.
+"""Recomputes a recorded execution and compares it with the on-chain outcome.
 
-inputs       payload, earlier results and trigger data hash to what the contract pinned
-signatures   every observation and attestation was signed by the operator that it names
-value        the proposed observations, reduced, give what operators signed          phases that observe
-decision     the aggregator's session decides the same from the same answers
-certificate  the contract's certificate is valid, and the recorded signatures give the same one
+Each phase attempt gets these checks:
+
+- inputs: the payload, earlier results and trigger data hash to the value that the contract pinned.
+- signatures: every observation and attestation was signed by the operator that it names.
+- value (phases with observations only): reducing the proposed observations gives the result that operators signed.
+- decision: the aggregator's session reaches the same decision from the recorded responses.
+- certificate: the on-chain certificate is valid, and the recorded signatures aggregate to the same certificate.
 """
 
 from collections import defaultdict
@@ -50,22 +52,23 @@ from messages.types import Attestation, Observation
 REDUCE_TIMEOUT_S = 10.0
 UNEXPLAINED = {
     Reason.WRONG_PROPOSER: (
-        "by the aggregators that the contract listed when it was recorded, it was another one's turn to propose: "
-        "the list may have changed since"
+        "the proposer was not the leader according to the aggregator allowlist at recording time; the allowlist "
+        "may have changed since the execution"
     ),
     Reason.NOT_ENOUGH_OBSERVATIONS: (
-        "an aggregator proposed with too little stake, which operators refuse; the proposal that they took is not in "
-        "the recording"
+        "the recorded proposal has too little stake, so operators refuse it; the proposal that they accepted is "
+        "not in the recording"
     ),
 }
-"""What a recording may lack if operators refuse its proposal although a quorum signed the result."""
+"""Explanations for refusals that may be caused by gaps in the recording, given that a quorum did sign the result."""
 NO_MESSAGES = (
-    "Nothing that was said about it is in the recording: the bus keeps a day, and forgets when it is wiped."
+    "The recording has no messages for this attempt. The bus keeps messages for one day, and loses them if it is "
+    "wiped."
 )
 
 
 def replay_definition(recording: Recording) -> ReplayFinding:
-    """Is the definition the one that was executed?"""
+    """Check that the recorded workflow definition is the one that was executed."""
     workflow = recording.workflow
     definition = workflow.definition
     known = definition_hash(definition)
@@ -74,16 +77,16 @@ def replay_definition(recording: Recording) -> ReplayFinding:
     )
     started = recording.events[0].event
     if (known, named) == (workflow.definition_hash, getattr(started, "workflow_id", None)):
-        return exact("definition", "hashes to what the contract has")
+        return exact("definition", "matches the definition hash on chain")
     return differs(
         "definition",
-        f"hashes to 0x{known.hex()}, the contract has 0x{workflow.definition_hash.hex()}; as version "
-        f"{workflow.version} it is workflow 0x{named.hex()}",
+        f"hashes to 0x{known.hex()}, but the contract has 0x{workflow.definition_hash.hex()}; as version "
+        f"{workflow.version} its workflow ID is 0x{named.hex()}",
     )
 
 
 async def replay(recording: Recording, backend: Backend, entropy: Entropy) -> tuple[ReplayedAttempt, ...]:
-    """Every phase attempt, in the order in which they started."""
+    """Replay every phase attempt in start order, and return the findings for each."""
     handlers = Handlers(DefinedReducers(), REDUCE_TIMEOUT_S)
     tools = ReplayTools(recording.workflow, handlers, backend, entropy)
     return tuple([await _replay(attempt, tools) for attempt in attempts_of(recording)])
@@ -92,7 +95,7 @@ async def replay(recording: Recording, backend: Backend, entropy: Entropy) -> tu
 async def _replay(attempt: RecordedAttempt, tools: ReplayTools) -> ReplayedAttempt:
     findings = [_inputs(attempt)]
     if attempt.terms.started.waiting:
-        closed = exact("gate", "it was closed: nobody was asked")
+        closed = exact("gate", "the phase was waiting for its trigger, so no request was sent to operators")
         return ReplayedAttempt(attempt, (*findings, closed))
     signatures = _check_signatures(attempt, tools)
     if attempt.messages:
@@ -109,8 +112,10 @@ def _inputs(attempt: RecordedAttempt) -> ReplayFinding:
     terms = attempt.terms
     computed = inputs_hash(terms.payload, terms.dependency_results, terms.trigger_data)
     if computed == terms.inputs_hash:
-        return exact("inputs", "hash to what the contract pinned")
-    return differs("inputs", f"hash to 0x{computed.hex()}, the contract pinned 0x{terms.inputs_hash.hex()}")
+        return exact("inputs", "match the hash that the contract pinned")
+    return differs(
+        "inputs", f"hash to 0x{computed.hex()}, but the contract pinned 0x{terms.inputs_hash.hex()}"
+    )
 
 
 # ── Signatures ────────────────────────────────────────────────────────────────────────────────────────
@@ -118,18 +123,18 @@ def _inputs(attempt: RecordedAttempt) -> ReplayFinding:
 
 @dataclass(slots=True)
 class _Signatures:
-    """Those of the table's operators on one attempt."""
+    """The result of verifying the signatures that the table's operators sent for one attempt."""
 
     valid: dict[Digest, dict[Address, Signature]] = field(default_factory=lambda: defaultdict(dict))
-    """Signatures of results, by digest and operator."""
+    """The valid attestation signatures, by digest and operator."""
     observations: int = 0
     attestations: int = 0
     invalid: list[Address] = field(default_factory=list)
-    """The operators that messages with an invalid signature name."""
+    """The operator named by each message that has an invalid signature."""
 
 
 def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatures:
-    """Observations one by one, attestations of one digest together."""
+    """Verify observations individually, and verify the attestations of each digest as a batch."""
     found, table = _Signatures(), attempt.terms.table
     signed: dict[Digest, list[tuple[Address, Signature]]] = defaultdict(list)
     for recorded in attempt.messages:
@@ -142,7 +147,7 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatur
                 signed_ahead.slot.round >= FIRST_ROUND_AHEAD
                 and signed_ahead.reference_timestamp != table.reference_timestamp
             ):
-                pass  # It was signed for a failed forecast, whose table the recording may lack.
+                pass  # Speculative attestation for a mispredicted table, which the recording may lack.
             case Attestation() as one if table.index_of(one.operator) is not None:
                 found.attestations += 1
                 about = message_hash(one.slot, one.operator_set, one.inputs_hash, one.result)
@@ -162,11 +167,11 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatur
 def _signatures(found: _Signatures) -> ReplayFinding:
     count = f"{found.observations} observations, {found.attestations} attestations"
     if not found.invalid:
-        return exact("signatures", f"{count}: each is its operator's own")
+        return exact("signatures", f"{count}: all signatures are valid")
     whose = ", ".join(sorted({str(one) for one in found.invalid}))
     return gap(
         "signatures",
-        f"{count}; {len(found.invalid)} are not signed by whom they name, and count for nothing: {whose}",
+        f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name these operators: {whose}",
     )
 
 
@@ -174,13 +179,15 @@ def _signatures(found: _Signatures) -> ReplayFinding:
 
 
 async def _values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFinding]:
-    """Phases that observe. What handlers compute needs their author's code."""
+    """Recompute the values of a phase with observations. Other phases need the author's handlers, so they are skipped."""
     if not attempt.terms.plan.observes:
         return []
     found = [await _value(one, attempt, tools) for one in decided_slots(attempt)]
     ticks = [one for one in found[:-1] if one.verdict is ReplayVerdict.EXACT]
     others = [one for one in found if one not in ticks]
-    return [exact("ticks", f"{len(ticks)} reduce to what was certified"), *others] if ticks else found
+    return (
+        [exact("ticks", f"{len(ticks)} ticks reduce to their certified values"), *others] if ticks else found
+    )
 
 
 async def _value(one: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools) -> ReplayFinding:
@@ -189,7 +196,7 @@ async def _value(one: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools)
         value = await result_in(one.slot, attempt, tools, one.result)
     except HandlerError as error:
         if error.reason is Reason.REDUCER_UNKNOWN:
-            return gap(what, "the reducer needs its author's code: --handlers runs it")
+            return gap(what, "the phase uses a custom reducer: pass --handlers to run it")
         return differs(what, f"{error.reason.summary} {error.detail}")
     except RefusedError as error:
         if error.reason in UNEXPLAINED and was_proposed(one.slot, attempt):
@@ -197,10 +204,10 @@ async def _value(one: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools)
         return differs(what, f"operators refuse the proposal: {error.reason.summary} {error.detail}")
     if value is None:
         return gap(what, f"the proposal of {round_name(one.slot.round)} is not in the recording")
-    gives = f"what was proposed gives {shown(value)}"
+    gives = f"the proposal reduces to {shown(value)}"
     if value == one.result:
         return exact(what, gives)
-    return differs(what, f"{gives}, a quorum signed {shown(one.result)}")
+    return differs(what, f"{gives}, but a quorum signed {shown(one.result)}")
 
 
 # ── The aggregator's decision ─────────────────────────────────────────────────────────────────────────
@@ -210,20 +217,18 @@ def _decision(attempt: RecordedAttempt, decided: Decided | None) -> ReplayFindin
     what, completed = "decision", attempt.completed
     if decided is None:
         if completed is None:
-            return exact(what, "no result has its quorum, as it was")
-        return gap(what, "the recorded answers are too few for a quorum: a part of them was not recorded")
+            return exact(what, "no result reached a quorum, as in the original run")
+        return gap(what, "the recorded responses do not reach a quorum, so some responses were not recorded")
     total, threshold = attempt.terms.table.total_weights[0], attempt.terms.phase.consensus_threshold
     how = (
         f"{shown(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of {total} stake where "
         f"{f'{threshold * 100 / FULL:g} %' if threshold else 'any'} are needed, after {decided.after_s:.2f} s"
     )
     if completed is None:
-        return gap(
-            what, f"{how}; no transaction brought it to the contract, and the recording cannot say why"
-        )
+        return gap(what, f"{how}; the result was not submitted on chain, and the recording does not show why")
     if decided.result == completed.result:
         return exact(what, how)
-    return differs(what, f"{how}; the contract took {shown(completed.result)}")
+    return differs(what, f"{how}; the contract accepted {shown(completed.result)}")
 
 
 # ── The certificate ───────────────────────────────────────────────────────────────────────────────────
@@ -234,22 +239,26 @@ def _certificate(
 ) -> ReplayFinding:
     what, table = "certificate", attempt.terms.table
     if not attempt.certificate:
-        return gap(what, "it was not found in the transaction that brought it")
+        return gap(what, "the certificate was not found in the transaction that submitted the result")
     slot = attempt.terms.slot.in_round(completed.round)
     about = message_hash(slot, table.operator_set, attempt.terms.inputs_hash, completed.result)
     try:
         certificate = decode_certificate(table, attempt.certificate)
         signed = verify_any(certificate, table, tools.backend)
     except (RefusedError, ValueError) as error:
-        return differs(what, f"the verifier would refuse it: {error}")
+        return differs(what, f"the verifier would reject the certificate: {error}")
     if certificate.message_hash != about:
-        return differs(what, f"it is about 0x{certificate.message_hash.hex()}, the result is 0x{about.hex()}")
+        return differs(
+            what,
+            f"the certificate signs 0x{certificate.message_hash.hex()}, but the result's message hash is "
+            f"0x{about.hex()}",
+        )
     if (signed[0], table.total_weights[0]) != (completed.signed_weight, completed.total_weight):
         counted = f"{signed[0]} of {table.total_weights[0]}"
         said = f"{completed.signed_weight} of {completed.total_weight}"
-        return differs(what, f"it has {counted} stake, the contract counted {said}")
+        return differs(what, f"the certificate has {counted} stake, but the contract counted {said}")
     if not quorum_reached(signed, table.total_weights, attempt.terms.phase.consensus_threshold):
-        return differs(what, f"its {signed[0]} stake is below the threshold")
+        return differs(what, f"the certificate's stake of {signed[0]} is below the threshold")
     return _recomputed(attempt, certificate, signatures, tools)
 
 
@@ -263,9 +272,14 @@ def _recomputed(
     if missing:
         return gap(
             what,
-            f"it holds; the attestations of {len(missing)} of its {len(signers)} signers are not in the recording",
+            f"the certificate is valid, but the attestations of {len(missing)} of its {len(signers)} signers are "
+            "not in the recording",
         )
     mine = {who: known[who] for who in signers}
     if certify_or_blame(table, certificate.message_hash, mine, tools.backend, tools.entropy) == certificate:
-        return exact(what, f"made again from {len(signers)} signatures, it is the contract's to the bit")
-    return differs(what, "made again from the recorded signatures, it is another one")
+        return exact(
+            what, f"rebuilt from {len(signers)} signatures, and identical to the on-chain certificate"
+        )
+    return differs(
+        what, "the certificate rebuilt from the recorded signatures differs from the on-chain certificate"
+    )

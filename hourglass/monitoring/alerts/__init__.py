@@ -1,6 +1,6 @@
-"""Alerts of a node: the rules, and a webhook that receives them.
+"""Alert rules, and their evaluation and delivery to a webhook.
 
-`rules.py` lists all alerts. Prometheus reads them from deploy/monitoring/alerts.yaml, which is generated from the list.
-Without Prometheus, a node evaluates its own metrics (`watch.py`). `expressions.py`, `rules.py` and
-`alert_group.py` are pure: time is an argument, and nothing is sent.
+`rules.py` defines all alerts, and `deploy/monitoring/alerts.yaml` is generated from it for Prometheus. Without
+Prometheus, a node can evaluate the rules on its own metrics (`watch.py`). `expressions.py`, `rules.py` and
+`alert_group.py` do no I/O and take the current time as an argument.
 """

@@ -1,12 +1,12 @@
-"""The state of one rule's alerts: pending, firing or resolved, and what the webhook knows. Pure.
+"""Tracks the state of one rule's alerts (pending, firing or resolved) and which of them the webhook has received.
 
-A condition must hold for the rule's `after_s` before its alert fires, and be false for as long before the alert is
-resolved. Notices of one rule are at least as far apart. So a flapping condition is reported once, and a hundred
-operators that fail one by one cause only a few notices.
+An alert fires after its condition has held for the rule's `after_s`, and resolves after the condition has been false
+for the same time. Notifications for one rule are also at least `after_s` apart. A flapping condition is therefore
+reported once, and a hundred operators that fail in sequence cause only a few notifications.
 
-There is no queue: `offer` compares the present state with what was sent, so that a webhook that was down gets the
-present state. An answer may be lost after the notice has arrived, so everything offered may have been received, and its
-end is reported.
+There is no queue. Each notification is built by comparing the current state with what was last sent, so a webhook that
+was down receives the current state. A notification may arrive even though its response is lost, so every alert that was
+ever sent is also reported as resolved.
 """
 
 import re
@@ -21,38 +21,38 @@ from hourglass.monitoring.alerts.expressions import Labels, MetricHistory
 from hourglass.monitoring.alerts.rules import Rule
 
 REPEAT_S = 4 * 3_600
-"""How often a firing alert is repeated, as with Alertmanager."""
+"""Interval at which a firing alert is sent again. It matches Alertmanager's default."""
 
 CauseOf = Callable[[str, str], HourglassError | None]
-"""The cause of an alert with this label, by name and value; None: unknown."""
+"""Takes a label's name and value, and returns the error behind an alert with that label, or None if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """One alert. Times are in seconds since 1970."""
+    """The state of one alert. Times are Unix timestamps."""
 
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
     since: float
-    """When its condition became true."""
+    """The time at which the alert's condition became true."""
     held_at: float
-    """When its condition was last true."""
+    """The last time at which the alert's condition was true."""
     fired_at: float | None = None
     over_at: float | None = None
 
     @property
     def fires(self) -> bool:
-        """Whether it fires."""
+        """True if the alert has fired and has not been resolved."""
         return self.fired_at is not None and self.over_at is None
 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """One rule's alerts for one notice."""
+    """The firing and resolved alerts of one rule, sent to the webhook in one request."""
 
     firing: Mapping[Labels, Alert]
     over: Mapping[Labels, Alert]
-    """The resolved ones, of those that may have been reported as firing."""
+    """Resolved alerts that the webhook may have received as firing."""
 
 
 @dataclass(slots=True)
@@ -64,13 +64,13 @@ class AlertGroup:
     """The labels that identify the node."""
     alerts: dict[Labels, Alert] = field(default_factory=dict)
     _offered: frozenset[Labels] = frozenset()
-    """Alerts that the webhook may know as firing."""
+    """Alerts that were sent as firing, whether or not the webhook confirmed receipt."""
     _told: frozenset[Labels] = frozenset()
-    """Alerts that the webhook certainly knows as firing."""
+    """Alerts that the webhook has confirmed receiving as firing."""
     _told_at: float = float("-inf")
 
     def look(self, numbers: MetricHistory, cause_of: CauseOf) -> None:
-        """Update the alerts from the present metrics."""
+        """Evaluate the rule on the current metrics and update the state of its alerts."""
         now, held = numbers.now, self.rule.condition.evaluate(numbers)
         for labels, value in held.items():
             known = self.alerts.get(labels)
@@ -96,7 +96,7 @@ class AlertGroup:
     def _said(
         self, own: Labels, value: float, cause_of: CauseOf
     ) -> tuple[Mapping[str, str], Mapping[str, str]]:
-        """The alert's labels and annotations."""
+        """Build an alert's labels and annotations."""
         rule = self.rule
         labels = {**self.node, **dict(own), "alertname": rule.name, "severity": rule.severity.value}
         annotations = {
@@ -108,7 +108,7 @@ class AlertGroup:
         return labels, annotations
 
     def offer(self, now: float) -> Notice | None:
-        """The next notice to send, before any other; None: nothing to send."""
+        """Return the next notification to send, or None if none is due."""
         firing = {labels: alert for labels, alert in self.alerts.items() if alert.fires}
         over = {labels: self.alerts[labels] for labels in self._offered - firing.keys()}
         silent_s = now - self._told_at
@@ -119,7 +119,7 @@ class AlertGroup:
         return Notice(firing, over)
 
     def told(self, notice: Notice, now: float) -> None:
-        """The webhook has accepted the notice."""
+        """Record that the webhook has accepted the notification."""
         self._offered = self._told = frozenset(notice.firing)
         self._told_at = now
         for labels in notice.over:
@@ -151,7 +151,7 @@ FORMS: Mapping[str | None, Callable[[float], str]] = {
 
 
 def filled(text: str, labels: Mapping[str, str], value: float) -> str:
-    """The text with these labels and this value."""
+    """Substitute the labels and the value into a Prometheus-style alert template."""
 
     def said(place: re.Match[str]) -> str:
         name = place["label"]
@@ -166,15 +166,15 @@ NOT_OVER = "0001-01-01T00:00:00Z"
 """Go's zero time: Alertmanager's end time of a firing alert."""
 GROUPED_BY = ("alertname", "instance")
 FNV_OFFSET, FNV_PRIME, FNV_BITS = 0xCBF29CE484222325, 0x100000001B3, 64
-"""FNV-1a, http://www.isthe.com/chongo/tech/comp/fnv/"""
+"""Parameters of the 64-bit FNV-1a hash: http://www.isthe.com/chongo/tech/comp/fnv/"""
 SEPARATOR = b"\xff"
-"""Never occurs in UTF-8."""
+"""Separates label names and values in a fingerprint. This byte never occurs in UTF-8."""
 
 
 def body(notice: Notice) -> dict[str, Any]:
-    """The notice as Prometheus' Alertmanager posts it (webhook version 4), so that its receivers work here, too.
+    """Build the JSON body of a notification in Alertmanager's webhook format (version 4), so existing receivers work.
 
-    The notice must have an alert.
+    The notification must contain at least one alert.
     """
     alerts = sorted(
         (*notice.firing.values(), *notice.over.values()), key=lambda one: sorted(one.labels.items())
@@ -209,7 +209,7 @@ def _alert(alert: Alert) -> dict[str, Any]:
 
 
 def fingerprint(labels: Mapping[str, str]) -> str:
-    """A hash of the labels, the same after a restart, and the same as Prometheus'."""
+    """Return a hash of the labels that is stable across restarts and equals Prometheus's fingerprint."""
     found = FNV_OFFSET
     for name, value in sorted(labels.items()):
         for byte in name.encode() + SEPARATOR + value.encode() + SEPARATOR:

@@ -1,8 +1,8 @@
-"""Conditions of alerts: the part of Prometheus' language that the rules need.
+"""The subset of PromQL that the alert rules need.
 
-Each expression can be written for Prometheus (`str`) and evaluated here, so that conditions exist only once. As in
-Prometheus, an expression has a value for each combination of labels. A comparison keeps the left values for which it is
-true, and two sides are joined where their labels are equal.
+An expression can be rendered as PromQL with `str` and evaluated in process, so each condition is defined only once. As
+in Prometheus, an expression has one value per label set, a comparison keeps the left-hand values for which it is true,
+and binary operators match series with equal labels.
 """
 
 import operator
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, ClassVar
 
 if TYPE_CHECKING:
-    # Settings are validated against the rules also in processes without Prometheus metrics.
+    # Imported for typing only: processes that export no metrics also validate their settings against the rules.
     from prometheus_client.metrics_core import Metric as Family
 
 Labels = frozenset[tuple[str, str]]
@@ -22,25 +22,25 @@ Vector = Mapping[Labels, float]
 """One value per combination of labels."""
 
 KEPT_S = 3_600
-"""How long increases are kept: the longest window of any rule."""
+"""How long counter increases are retained. It equals the longest window of any rule."""
 GRAIN_S = 30
-"""Increases within this time are merged, so that memory does not grow with the frequency of checks."""
+"""Increases within this interval are merged, so that memory use does not grow with the evaluation frequency."""
 
 
 @dataclass(slots=True)
 class MetricHistory:
-    """The metrics of one node."""
+    """A node's current metric values and the recent increases of its counters."""
 
     now: float = 0.0
-    """When they were last read, in seconds since 1970."""
+    """The Unix timestamp of the last update."""
     _values: dict[str, dict[Labels, float]] = field(default_factory=dict)
     _rises: dict[tuple[str, Labels], deque[tuple[float, float]]] = field(
         default_factory=lambda: defaultdict(deque)
     )
-    """Counters' increases: time and amount."""
+    """The time and amount of each counter's recent increases."""
 
     def update(self, families: "Iterable[Family]", now: float) -> None:
-        """Replace the metrics by the present ones."""
+        """Replace the stored values with the current metrics, and record the increases of counters."""
         before, self._values, self.now = self._values, defaultdict(dict), now
         for family in families:
             for sample in family.samples:
@@ -51,11 +51,11 @@ class MetricHistory:
                     self._note((sample.name, labels), sample.value - known)
 
     def value(self, name: str) -> Vector:
-        """A metric's values by label; empty if the node does not have it."""
+        """Return a metric's value for each label set. The result is empty if the node does not have the metric."""
         return self._values.get(name, {})
 
     def rise(self, name: str, window_s: int) -> Vector:
-        """How much each counter has risen in this time, at most KEPT_S."""
+        """Return each counter's increase over the last `window_s` seconds, which must not exceed `RETENTION_S`."""
         return {
             labels: sum(by for at, by in self._rises.get((name, labels), ()) if at > self.now - window_s)
             for labels in self.value(name)
@@ -82,16 +82,16 @@ COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {"<": operator.lt, "
 
 
 class Expression(ABC):
-    """Combine expressions with Python's operators: `MetricSeries("a") - MetricSeries("b") > 20`."""
+    """A PromQL expression. Combine expressions with Python operators: `MetricSeries("a") - MetricSeries("b") > 20`."""
 
     binds: ClassVar[int] = 4
     """The operator's precedence."""
     ignored: tuple[str, ...] = ()
-    """Labels that may differ on the other side."""
+    """Labels that are ignored when this expression is matched with the left-hand operand."""
 
     @abstractmethod
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The present values."""
+        """Return the expression's current value for each label set."""
 
     def __add__(self, other: "Expression | float") -> "Expression":
         return Calculated("+", self, _expression(other))
@@ -117,17 +117,17 @@ class Expression(ABC):
 
 @dataclass(frozen=True, slots=True)
 class MetricSeries(Expression):
-    """A metric of the node; `where` selects labels by regular expressions."""
+    """A metric selector. `where` maps label names to regular expressions that their values must match."""
 
     name: str
     where: Mapping[str, str] = field(default_factory=dict)
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The metric's values."""
+        """Return the metric's values whose labels match the selector."""
         return self.among(numbers.value(self.name))
 
     def among(self, values: Vector) -> Vector:
-        """The values with matching labels."""
+        """Return the entries of `values` whose labels match the selector."""
         return {labels: value for labels, value in values.items() if self._is_meant(dict(labels))}
 
     def _is_meant(self, labels: Mapping[str, str]) -> bool:
@@ -140,17 +140,19 @@ class MetricSeries(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Increase(Expression):
-    """How much a counter has risen in the last seconds."""
+    """PromQL's `increase()`: how much a counter has grown in the last `window_s` seconds."""
 
     series: MetricSeries
     window_s: int
 
     def __post_init__(self) -> None:
         if self.window_s > KEPT_S:
-            raise ValueError(f"increases are only kept for {KEPT_S} s")
+            raise ValueError(
+                f"window of {self.window_s} s is too long: counter increases are retained for only {KEPT_S} s"
+            )
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """Prometheus extrapolates to the window's ends; here no data is missing."""
+        """Return the exact increase. Unlike Prometheus, this does not extrapolate, because no samples are missing."""
         return self.series.among(numbers.rise(self.series.name, self.window_s))
 
     def __str__(self) -> str:
@@ -159,12 +161,12 @@ class Increase(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Constant(Expression):
-    """A number."""
+    """A scalar constant."""
 
     value: float
 
     def evaluate(self, _: MetricHistory) -> Vector:
-        """The number."""
+        """Return the constant as a value without labels."""
         return {NOWHERE: self.value}
 
     def __str__(self) -> str:
@@ -173,10 +175,10 @@ class Constant(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Now(Expression):
-    """Seconds since 1970."""
+    """PromQL's `time()`: the current Unix timestamp."""
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """When the metrics were read."""
+        """Return the time of the last metrics update as a value without labels."""
         return {NOWHERE: numbers.now}
 
     def __str__(self) -> str:
@@ -185,13 +187,13 @@ class Now(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Ignoring(Expression):
-    """The right side of an operator, joined with the left one regardless of these labels."""
+    """PromQL's `ignoring (...)`: a right-hand operand that is matched with the left one regardless of some labels."""
 
     inner: Expression
     ignored: tuple[str, ...]
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The inner values."""
+        """Return the values of the wrapped expression."""
         return self.inner.evaluate(numbers)
 
     def __str__(self) -> str:
@@ -211,7 +213,7 @@ class _Joined(Expression):
         return f"{left} {self.sign} {right}"
 
     def pairs(self, numbers: MetricHistory) -> dict[Labels, tuple[float, float]]:
-        """The values that exist on both sides."""
+        """Return the left and right value for each label set that both operands have."""
         left, right = self.left.evaluate(numbers), self.right.evaluate(numbers)
         if isinstance(self.left, Constant | Now):
             return {labels: (left[NOWHERE], value) for labels, value in right.items()}
@@ -223,34 +225,34 @@ class _Joined(Expression):
 
 
 class Calculated(_Joined):
-    """An arithmetic operation."""
+    """An addition or subtraction of two expressions."""
 
     binds = 3
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The results."""
+        """Apply the operator to each pair of matching values."""
         compute = ARITHMETIC[self.sign]
         return {labels: compute(*both) for labels, both in self.pairs(numbers).items()}
 
 
 class Compared(_Joined):
-    """A comparison."""
+    """A `<` or `>` comparison of two expressions."""
 
     binds = 2
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The left values for which it is true."""
+        """Return the left-hand values for which the comparison is true."""
         holds = COMPARISONS[self.sign]
         return {labels: both[0] for labels, both in self.pairs(numbers).items() if holds(*both)}
 
 
 class Both(_Joined):
-    """`and`: the left values that also exist on the right."""
+    """PromQL's `and`: the intersection of two expressions."""
 
     binds = 1
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The left values."""
+        """Return the left-hand values that have a matching series on the right."""
         ignored = self.right.ignored
         there = {_without(labels, ignored) for labels in self.right.evaluate(numbers)}
         left = self.left.evaluate(numbers)
@@ -258,17 +260,17 @@ class Both(_Joined):
 
 
 class Either(_Joined):
-    """`or`: the left values, and the right ones that do not exist on the left."""
+    """PromQL's `or`: the union of two expressions."""
 
     binds = 0
 
     def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The values of both sides."""
+        """Return the values of both operands. If both have a label set, the left-hand value wins."""
         return {**self.right.evaluate(numbers), **self.left.evaluate(numbers)}
 
 
 def prometheus_duration(seconds: float) -> str:
-    """Seconds in Prometheus' notation."""
+    """Format a number of seconds as a Prometheus duration, such as `5m`."""
     for unit, size in (("h", 3_600), ("m", 60)):
         if seconds % size == 0:
             return f"{seconds / size:g}{unit}"

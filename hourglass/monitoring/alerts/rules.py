@@ -1,4 +1,4 @@
-"""All alerts. `make docs` writes them into deploy/monitoring/alerts.yaml for Prometheus."""
+"""The alert rules. `make docs` exports them to `deploy/monitoring/alerts.yaml` for Prometheus."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,17 +8,17 @@ from hourglass.monitoring.alerts.expressions import Expression, Ignoring, Increa
 
 
 class AlertSeverity(Enum):
-    """How soon somebody must act."""
+    """The urgency of an alert."""
 
     CRITICAL = "critical"
-    """Now."""
+    """Requires immediate action."""
     WARNING = "warning"
-    """Today, before it costs anything."""
+    """Should be handled within the day, before it causes losses."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """An alert. Its texts may contain labels and the condition's value, in Prometheus' notation."""
+    """An alert rule. Its texts may refer to labels and to the condition's value in Prometheus template syntax."""
 
     name: str
     condition: Expression
@@ -26,9 +26,9 @@ class Rule:
     """How long the condition must hold before the alert fires."""
     severity: AlertSeverity
     summary: str
-    """What is wrong."""
+    """A one-line statement of the problem."""
     remedy: str
-    """What to do."""
+    """Advice on fixing the problem, exported as the `description` annotation."""
 
 
 MINUTE_S = 60
@@ -42,7 +42,7 @@ CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.con
 
 
 def _on_any_node(name: str, condition: Callable[[MetricSeries], Expression]) -> Expression:
-    """A condition on a metric that agents and aggregators both have."""
+    """Build a condition on a metric that both agents and aggregators export."""
     agent, aggregator = (condition(MetricSeries(f"hourglass_{node}_{name}")) for node in NODES)
     return agent | aggregator
 
@@ -52,7 +52,10 @@ def _refused(node: str, reasons: str, window_s: int = 5 * MINUTE_S) -> Expressio
 
 
 def _chain_lags(node: str) -> Expression:
-    """A local chain may mine on request only: there an old block is no lag, and the check passes."""
+    """Build the condition for a stale head block.
+
+    The chain readiness check must also fail, because an old head block is normal on a local chain that mines on demand.
+    """
     is_old = Now() - MetricSeries(f"hourglass_{node}_chain_head_timestamp_seconds") > 2 * MINUTE_S
     return is_old & Ignoring(
         MetricSeries(f"hourglass_{node}_check_passes", {"check": "chain"}) < 1, ("check",)
@@ -62,12 +65,12 @@ def _chain_lags(node: str) -> Expression:
 RULES = (
     Rule(
         "HourglassNodeDown",
-        # Only others can notice this: a node that is down reports nothing.
+        # Only Prometheus can raise this alert, because a node that is down cannot report anything.
         MetricSeries("up", {"job": "hourglass-.*"}) < 1,
         2 * MINUTE_S,
         AlertSeverity.CRITICAL,
-        "{{ $labels.instance }} does not answer.",
-        "Check that its process runs, and read the end of its log.",
+        "{{ $labels.instance }} is not responding.",
+        "Check that the node's process is running, and read the end of its log.",
     ),
     Rule(
         "HourglassNodeNotReady",
@@ -75,25 +78,25 @@ RULES = (
         2 * MINUTE_S,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} is not ready: its check `{{ $labels.check }}` fails.",
-        "`hourglass health URL` says why, and what to do.",
+        "Run `hourglass health URL` to see the cause and how to fix it.",
     ),
     Rule(
         "HourglassOperatorNotCounted",
         MetricSeries("hourglass_agent_operator_set_counts") < 1,
         10 * MINUTE_S,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} does not count in operator set {{ $labels.operator_set }}.",
-        "The set's newest table lacks the operator, or has another key. `hourglass doctor` shows the "
-        "difference from the registration. After a new registration, wait for the next table.",
+        "The signatures of {{ $labels.instance }} do not count in operator set {{ $labels.operator_set }}.",
+        "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` "
+        "compares the table with the registration. After a new registration, wait for the next table.",
     ),
     Rule(
         "HourglassThresholdAtRisk",
         (STAKE < 0.05 + THRESHOLD) & (STAKE < 1),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "The stake that signs in operator set {{ $labels.operator_set }} is barely enough.",
-        "{{ $value | humanizePercentage }} of the set's stake signs. If more operators fail, phases time out: "
-        "find out which ones are silent.",
+        "The participating stake in operator set {{ $labels.operator_set }} is close to or below the threshold.",
+        "{{ $value | humanizePercentage }} of the operator set's stake is signing. If more operators fail, phases "
+        "will time out. Find out which operators are not responding.",
     ),
     Rule(
         "HourglassPhaseAtRisk",
@@ -101,29 +104,30 @@ RULES = (
         10,
         AlertSeverity.WARNING,
         "{{ $value }} open phases may miss their threshold.",
-        "`hourglass status` shows who has not signed, and why.",
+        "Run `hourglass status` to see which operators have not signed, and why.",
     ),
     Rule(
         "HourglassOperatorSilent",
         MetricSeries("hourglass_aggregator_operator_participation_ratio") < 0.1,
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "Operator {{ $labels.operator }} signs hardly any phase.",
-        "Its agent is down, cut off or refuses: `hourglass status` shows the reason.",
+        "Operator {{ $labels.operator }} signs fewer than 10% of phases.",
+        "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason.",
     ),
     Rule(
         "HourglassOperatorFloods",
         Increase(MetricSeries("hourglass_aggregator_operator_ignored_total"), 5 * MINUTE_S) > 0,
         0,
         AlertSeverity.WARNING,
-        "Operator {{ $labels.operator }} sends so much that {{ $labels.instance }} ignores it for a while.",
-        "The other operators' answers go on. Have this one look for a loop or a stolen key. "
-        "docs/operators/secure-the-bus.md#one-member-sends-too-much says how to keep it off the bus.",
+        "{{ $labels.instance }} is temporarily ignoring operator {{ $labels.operator }}, which sends too many "
+        "messages.",
+        "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen "
+        "key. To block the operator from the bus, see docs/operators/secure-the-bus.md#one-member-sends-too-much.",
     ),
     Rule(
         "HourglassTableGoingStale",
         (MetricSeries("hourglass_aggregator_table_stale_timestamp_seconds") - Now() < 6 * HOUR_S)
-        # Without open phases nobody is affected.
+        # Alert only if phases ran in the last hour. Otherwise a stale table affects nobody.
         & Ignoring(
             Increase(MetricSeries("hourglass_aggregator_phases_total"), HOUR_S) > 0,
             ("operator_set", "outcome"),
@@ -131,7 +135,8 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}.",
-        "After that no phase of this set can start. Ask for a new stake table on this chain.",
+        "Once the table is stale, no phase of this operator set can start. Request an operator table update on "
+        "this chain.",
     ),
     Rule(
         "HourglassBalanceLow",
@@ -139,7 +144,7 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The account of {{ $labels.instance }} has {{ $value }} ether left.",
-        "Send ether to it: without, the aggregator cannot submit results.",
+        "Fund the account. Without ether, the aggregator cannot submit results.",
     ),
     Rule(
         "HourglassStrangersCapped",
@@ -149,34 +154,35 @@ RULES = (
         > 0,
         0,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} pays for no more free executions of strangers today.",
-        "Everybody else's go on. docs/operators/run-an-aggregator.md#what-strangers-can-cost says whom this affects, "
-        "and what to do.",
+        "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions.",
+        "Sponsored and paid executions continue. For who is affected and what to do, see "
+        "docs/operators/run-an-aggregator.md#what-strangers-can-cost.",
     ),
     Rule(
         "HourglassDeliveryGivenUp",
         Increase(MetricSeries("hourglass_aggregator_deliveries_given_up_total"), HOUR_S) > 0,
         0,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} gave up the delivery of a result to a consumer contract.",
-        "`hourglass status EXECUTION` shows the contract's error. `hourglass workflow deliver` tries again.",
+        "{{ $labels.instance }} abandoned the delivery of a result to a consumer contract.",
+        "`hourglass status EXECUTION` shows the contract's error. Retry with `hourglass workflow deliver`.",
     ),
     Rule(
         "HourglassOtherChainWaits",
         MetricSeries("hourglass_aggregator_remote_delivery_wait_seconds") > 15 * MINUTE_S,
         MINUTE_S,
         AlertSeverity.WARNING,
-        "Results have been waiting for {{ $value | humanizeDuration }} to take effect on chain {{ $labels.chain }}.",
-        "`hourglass status EXECUTION` shows why: the chain's endpoint, its stake table, the account's ether there, or "
-        "operators that do not sign.",
+        "Results have been waiting {{ $value | humanizeDuration }} for delivery to chain {{ $labels.chain }}.",
+        "`hourglass status EXECUTION` shows the cause. Check the destination chain's RPC endpoint, its operator "
+        "table, the aggregator's balance on that chain, and whether operators are signing.",
     ),
     Rule(
         "HourglassFeedStands",
         MetricSeries("hourglass_aggregator_feeds", {"state": "failing"}) > 0,
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "{{ $value }} feeds on chain {{ $labels.chain }} do not get their streams' values.",
-        "`hourglass status EXECUTION` shows why: the feed's error, its gas limit, or the account's ether there.",
+        "Updates of {{ $value }} stream feeds on chain {{ $labels.chain }} are failing.",
+        "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the "
+        "aggregator's balance on that chain.",
     ),
     Rule(
         "HourglassScheduleStands",
@@ -184,16 +190,17 @@ RULES = (
         MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $value }} schedules cannot start an execution that is due.",
-        "Most often a deposit is used up. `hourglass schedule list` shows which, and `hourglass schedule show` why.",
+        "The usual cause is an empty deposit. `hourglass schedule list` shows the affected schedules, and "
+        "`hourglass schedule show` shows the cause.",
     ),
     Rule(
         "HourglassScheduleRunsDry",
         MetricSeries("hourglass_aggregator_schedule_dry_timestamp_seconds") - Now() < 3 * DAY_S,
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "The deposit of schedule {{ $labels.schedule }} lasts only {{ $value | humanizeDuration }}.",
-        "After that it starts nothing. Its owner, {{ $labels.owner }}, can add ether with `hourglass schedule "
-        "deposit`.",
+        "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}.",
+        "Without a deposit, the schedule cannot start executions. Its owner, {{ $labels.owner }}, can add ether "
+        "with `hourglass schedule deposit`.",
     ),
     Rule(
         "HourglassClockWrong",
@@ -202,16 +209,16 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of the bus server's.",
-        "Set it, and use NTP. If every node says so, set the bus server's. A wrong clock makes blocks look old and "
-        "certificates expired.",
+        "Synchronize the node's clock with NTP. If every node reports this alert, fix the bus server's clock "
+        "instead. With a wrong clock, blocks appear stale and certificates appear expired.",
     ),
     Rule(
         "HourglassChainLags",
         _chain_lags("agent") | _chain_lags("aggregator"),
         2 * MINUTE_S,
         AlertSeverity.WARNING,
-        "The newest block that {{ $labels.instance }} sees is {{ $value | humanizeDuration }} old.",
-        "Its endpoint has stopped or lags: use another one, or several.",
+        "The head block that {{ $labels.instance }} sees is {{ $value | humanizeDuration }} old.",
+        "The node's RPC endpoint has stalled or is lagging. Switch to another endpoint, or configure several.",
     ),
     Rule(
         "HourglassEventsLag",
@@ -221,60 +228,63 @@ RULES = (
         > 20,
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} is {{ $value }} blocks behind its endpoint, confirmations not counted.",
-        "It is still reading old blocks, or the endpoint refuses its requests for events: see its log.",
+        "Event processing on {{ $labels.instance }} is {{ $value }} blocks behind its RPC endpoint, excluding "
+        "confirmations.",
+        "The node is still catching up, or the RPC endpoint is rejecting its log requests. Check the node's log.",
     ),
     Rule(
         "HourglassNodeStops",
         _on_any_node("event_loop_lag_max_seconds", lambda lag: lag > 1),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} stops again and again, for up to {{ $value | humanizeDuration }}.",
-        "All its phases wait meanwhile. Give its machine more CPU, and look for programs that request its pages or "
-        "metrics without a pause.",
+        "The event loop of {{ $labels.instance }} repeatedly stalls for up to {{ $value | humanizeDuration }}.",
+        "All of the node's phases are delayed during a stall. Give the machine more CPU, and check for clients "
+        "that poll the node's pages or metrics continuously.",
     ),
     Rule(
         "HourglassBusFull",
         _refused("agent", "bus_full") | _refused("aggregator", "bus_full"),
         0,
         AlertSeverity.CRITICAL,
-        "The bus stores nothing that {{ $labels.instance }} sends.",
-        "Make room on the server's disk, or raise `max_file_store`. Then restart the server: until then it stores "
-        "nothing.",
+        "The message bus is out of storage and rejects messages from {{ $labels.instance }}.",
+        "Free disk space on the NATS server, or raise `max_file_store`. Then restart the server, which stores no "
+        "messages until it is restarted.",
     ),
     Rule(
         "HourglassBusLags",
         _refused("agent", "bus_.*") | _refused("aggregator", "bus_.*|inbox_full"),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} loses messages: {{ $labels.reason }}.",
-        "They are sent again. docs/reasons.md says what to do about this reason.",
+        "{{ $labels.instance }} is losing messages: {{ $labels.reason }}.",
+        "Lost messages are resent. Look up the reason code in docs/reasons.md for advice.",
     ),
     Rule(
         "HourglassBusCertificateExpires",
-        # Servers whose certificates last 90 days renew them 30 days before the end.
+        # Servers with 90-day certificates renew them 30 days before expiry, so this threshold is not normally reached.
         _on_any_node("bus_certificate_expiry_timestamp_seconds", lambda end: end - Now() < 21 * DAY_S),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "A certificate of the bus expires in {{ $value | humanizeDuration }}, as {{ $labels.instance }} sees it.",
-        "After that no node can connect. Whoever runs the bus renews it with `hourglass bus renew`.",
+        "{{ $labels.instance }} reports that a TLS certificate of the bus expires in {{ $value | humanizeDuration "
+        "}}.",
+        "Nodes cannot connect after the certificate expires. The bus administrator can renew it with `hourglass "
+        "bus renew`.",
     ),
     Rule(
         "HourglassEvidenceFound",
-        # Evidence is kept for ever: an alert on its existence would never end, nor report the next piece.
+        # Evidence is kept forever, so alert on its age. An alert on its existence would never resolve or fire again.
         Now() - MetricSeries("hourglass_aggregator_evidence_timestamp_seconds") < HOUR_S,
         0,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} has evidence that an operator signed two results for one slot.",
-        "`GET /evidence` returns it. docs/developers/slashing-and-rewards.md says what you can do with it.",
+        "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it.",
     ),
     Rule(
         "HourglassWouldEquivocate",
         _refused("agent", "would_equivocate", 10 * MINUTE_S),
         0,
         AlertSeverity.CRITICAL,
-        "{{ $labels.instance }} was asked to sign a second result for one slot, and refused.",
-        "Nothing is lost, but its handler is not deterministic, or somebody else has its key. Find "
-        "out which before it signs again.",
+        "{{ $labels.instance }} refused to sign a second result for the same slot (double-signing).",
+        "Slashing protection prevented the signature. Either the handler is not deterministic or someone else has "
+        "the operator's key. Find out which before the agent signs again.",
     ),
 )

@@ -1,9 +1,8 @@
-"""Evaluates the rules on a node's own metrics, and sends alerts to a webhook. It never holds up the node.
+"""Evaluates the alert rules on a node's own metrics every 5 seconds, and sends the alerts to a webhook.
 
-    the node's metrics ──▶ look, every 5 s ──▶ AlertGroups ──▶ tell ──▶ webhook
-
-Evaluation never waits for the webhook. A notice is retried with growing pauses, each time with the present state.
-Nothing is stored: after a restart, alerts whose conditions still hold fire again.
+Evaluation and sending run in separate tasks, so a slow webhook blocks neither evaluation nor the node. Failed
+notifications are retried with exponential backoff, each time with the current state. No state is persisted: after a
+restart, alerts whose conditions still hold fire again.
 """
 
 import asyncio
@@ -28,7 +27,7 @@ LOOK_S = 5.0
 RETRY_S = 1.0
 RETRY_CEILING_S = 60.0
 READ_FROM_CHAIN = ("HourglassNodeNotReady", "HourglassBalanceLow", "HourglassChainLags", "HourglassEventsLag")
-"""Alerts on values that cost requests to the chain's endpoint."""
+"""Alerts whose inputs cost requests to the RPC endpoint."""
 
 log = structlog.get_logger(__name__)
 
@@ -40,10 +39,10 @@ async def telling_alerts(
     node: Mapping[str, str],
     cause_of: CauseOf = lambda _name, _value: None,
 ) -> AsyncIterator[None]:
-    """Send alerts to the webhook while the context lasts; without a configuration none are sent.
+    """Evaluate alerts and send them to the webhook for the duration of the context. Does nothing if `config` is None.
 
-    `node`: the labels that identify it. `cause_of`: causes that the node itself knows. Raises ConfigError(KEY_UNUSABLE)
-    for an unusable token.
+    `node` holds the labels that identify the node. `cause_of` supplies node-specific causes for alert annotations.
+    Raises `ConfigError(KEY_UNUSABLE)` if the token file is invalid.
     """
     if config is None:
         yield
@@ -64,7 +63,7 @@ async def telling_alerts(
 
 
 def rules_of(config: AlertsConfig) -> Iterable[Rule]:
-    """The alerts that the operator has not turned off, with the configured times."""
+    """Yield the rules that `config` does not disable, with their configured `after_s`."""
     for rule in RULES:
         after_s = config.after_s.get(rule.name, rule.after_s)
         if after_s is not None:
@@ -72,7 +71,7 @@ def rules_of(config: AlertsConfig) -> Iterable[Rule]:
 
 
 def reuse_of(config: AlertsConfig) -> float:
-    """Return the `reuse` for `Readiness.failures`: an alert that is set to fire sooner gets fresher values."""
+    """Return the `reuse` argument for `Readiness.failures`. Alerts that are set to fire sooner get fresher values."""
     configured = {rule.name: rule.after_s for rule in rules_of(config)}
     costly = (rule for rule in RULES if rule.name in READ_FROM_CHAIN and rule.name in configured)
     return min([1.0, *(configured[rule.name] / rule.after_s for rule in costly if rule.after_s)])
@@ -80,7 +79,7 @@ def reuse_of(config: AlertsConfig) -> float:
 
 @dataclass(slots=True)
 class AlertWatch:
-    """The alerts of one node."""
+    """Evaluates one node's alert rules and sends notifications to the webhook."""
 
     exposition: Exposition
     webhook: Webhook
@@ -90,10 +89,10 @@ class AlertWatch:
     _numbers: MetricHistory = field(default_factory=MetricHistory)
     _looked: asyncio.Event = field(default_factory=asyncio.Event)
     _trouble: Reason | None = None
-    """The logged reason why the webhook receives nothing."""
+    """The last logged reason for a webhook failure, kept so that the same failure is not logged repeatedly."""
 
     async def look(self) -> None:
-        """Check the rules regularly, for ever."""
+        """Evaluate the rules periodically until cancelled."""
         while True:
             try:
                 await self._look()
@@ -105,7 +104,7 @@ class AlertWatch:
     async def _look(self) -> None:
         failures = await self.exposition.readiness.failures(self.reuse)
         families = await self.exposition.families(failures)
-        # A clock that is ahead has an alert of its own, and must not make blocks look old.
+        # Correct for a fast local clock, which has its own alert and must not make blocks appear stale.
         self._numbers.update(families, time.time() - max(0.0, self.exposition.surroundings.bus.clock_ahead_s))
 
         def cause_of(label: str, value: str) -> HourglassError | None:
@@ -123,7 +122,7 @@ class AlertWatch:
         self._looked.set()
 
     async def tell(self) -> None:
-        """Send notices, for ever."""
+        """Send due notifications after each evaluation, retrying with backoff, until cancelled."""
         retrying = AsyncRetrying(
             retry=retry_if_exception_type(WebhookError),
             wait=wait_exponential(RETRY_S, RETRY_CEILING_S),
@@ -138,7 +137,7 @@ class AlertWatch:
                 log.exception("alerts could not be sent")
 
     async def _tell(self) -> None:
-        """Send all due notices, even if one fails. Raises the last WebhookError."""
+        """Send all due notifications, even if some fail. Raises the last `WebhookError`."""
         trouble: WebhookError | None = None
         for group in self.groups:
             notice = group.offer(time.time())

@@ -1,4 +1,4 @@
-"""Posts notices to a webhook. Logs and errors only show the URL's host, and never the token."""
+"""Posts alert notifications to a webhook. Logs and errors show only the URL's host, and never the token."""
 
 import json
 from dataclasses import dataclass, field
@@ -20,35 +20,35 @@ TOO_MANY_REQUESTS = 429
 
 @dataclass(frozen=True, slots=True)
 class Webhook:
-    """Opens a new connection for each notice, since they are rare."""
+    """A webhook client. It opens a new connection for each notification, because notifications are rare."""
 
     url: str = field(repr=False)
     _headers: dict[str, str] = field(default_factory=dict, repr=False)
 
     @classmethod
     def from_config(cls, config: AlertsConfig) -> "Webhook":
-        """Create a webhook without connecting. Raises ConfigError(KEY_UNUSABLE) for a file without a usable token."""
+        """Create a client without connecting. Raises `ConfigError(KEY_UNUSABLE)` if the token file is invalid."""
         return cls(config.url, {} if config.token_file is None else _bearer(config.token_file))
 
     @property
     def host(self) -> str:
-        """The URL's host, which may be shown."""
+        """The URL's host, which is safe to log."""
         return masked(self.url)
 
     async def post(self, body: dict[str, Any]) -> None:
-        """Post a notice, and wait until it is accepted. Raises WebhookError."""
+        """Post a notification and wait for the response. Raises `WebhookError` unless the status is 2xx."""
         limit = aiohttp.ClientTimeout(total=ANSWER_S)
         try:
             async with (
                 aiohttp.ClientSession(
                     timeout=limit, headers=self._headers, json_serialize=_serialized
                 ) as session,
-                # A redirect may lead to another server, which must not get the token.
+                # Do not follow redirects, which could send the token to another server.
                 session.post(self.url, json=body, allow_redirects=False) as answer,
             ):
                 status = answer.status
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            # Without the cause, which may contain the URL.
+            # Drop the original exception, because its message may contain the URL.
             raise self._error(Reason.WEBHOOK_UNREACHABLE, type(error).__name__) from None
         if not 200 <= status < 300:
             may_pass = status >= 500 or status == TOO_MANY_REQUESTS
@@ -67,6 +67,7 @@ def _bearer(file: Path) -> dict[str, str]:
     token = read_open(file)
     if not token or not token.isascii() or not token.isprintable():
         raise ConfigError(
-            Reason.KEY_UNUSABLE, f"`alerts.token_file`: {file} must have the token on a single line."
+            Reason.KEY_UNUSABLE,
+            f"`alerts.token_file`: {file} must contain the token as a single line of printable ASCII.",
         )
     return {"Authorization": f"Bearer {token}"}
