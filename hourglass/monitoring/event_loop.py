@@ -67,15 +67,15 @@ class LoopShare:
 
     async def pause(self) -> None:
         """Sleep for as long as the computation has run since the last sleep, once that exceeds `MIN_SLICE_S`."""
-        took_s = time.thread_time() - self._began
-        if took_s >= PIECE_S:
-            await asyncio.sleep(took_s)
+        elapsed_s = time.thread_time() - self._began
+        if elapsed_s >= PIECE_S:
+            await asyncio.sleep(elapsed_s)
             self._began = time.thread_time()
 
-    async def each(self, pieces: Iterable[T]) -> list[T]:
+    async def each(self, items: Iterable[T]) -> list[T]:
         """Collect a lazily computed iterable into a list, yielding to other tasks between items."""
-        done = []
-        for piece in pieces:
-            done.append(piece)
+        results = []
+        for item in items:
+            results.append(item)
             await self.pause()
-        return done
+        return results

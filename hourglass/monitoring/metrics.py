@@ -49,8 +49,8 @@ class Metric:
 
     def counted(self, values: Mapping[tuple[str, ...], float]) -> Family:
         """Build a metric family from a mapping of label values to samples."""
-        made = CounterMetricFamily if self.kind is MetricType.COUNTER else GaugeMetricFamily
-        family = made(self.name, self.meaning, labels=self.labels)
+        family_type = CounterMetricFamily if self.kind is MetricType.COUNTER else GaugeMetricFamily
+        family = family_type(self.name, self.meaning, labels=self.labels)
         for labels, value in values.items():
             family.add_metric(labels, value)
         return family
@@ -166,7 +166,7 @@ class CommonMetrics:
     @property
     def all(self) -> tuple[Metric, ...]:
         """All common metric definitions."""
-        return tuple(getattr(self, one.name) for one in fields(self))
+        return tuple(getattr(self, metric_field.name) for metric_field in fields(self))
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +193,7 @@ class Exposition:
             (name,): float(failure is None) for name, failure in failures.items()
         }
         found = await LoopShare().each(chain(self._common(checks), self.own()))
-        return [one for one in found if one is not None]
+        return [family for family in found if family is not None]
 
     def _common(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
         common, head = self.common, self.surroundings.head

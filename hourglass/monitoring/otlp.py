@@ -83,11 +83,11 @@ class OtlpTracer:
 
     async def work(self) -> None:
         """Export queued spans periodically until `close` is called."""
-        limit = aiohttp.ClientTimeout(total=ANSWER_S)
+        timeout = aiohttp.ClientTimeout(total=ANSWER_S)
         # Do not reuse connections, because the collector may close an idle one just as the next batch is sent.
-        each_its_own = aiohttp.TCPConnector(force_close=True)
+        connector = aiohttp.TCPConnector(force_close=True)
         async with aiohttp.ClientSession(
-            connector=each_its_own, timeout=limit, headers=self._headers, trust_env=True
+            connector=connector, timeout=timeout, headers=self._headers, trust_env=True
         ) as session:
             is_last = False
             while not is_last:
@@ -110,9 +110,9 @@ class OtlpTracer:
     async def _send(self, session: aiohttp.ClientSession) -> None:
         while self._waiting and asyncio.get_running_loop().time() >= self._not_before:
             batch = [self._waiting.popleft() for _ in range(min(BATCH, len(self._waiting)))]
-            trouble, may_pass = await self._post(session, self._encoded(batch))
-            self._report(trouble)
-            if trouble is not None and may_pass:
+            problem, is_retryable = await self._post(session, self._encoded(batch))
+            self._report(problem)
+            if problem is not None and is_retryable:
                 for span in reversed(batch):
                     if len(self._waiting) < QUEUE:
                         self._waiting.appendleft(span)
@@ -122,28 +122,28 @@ class OtlpTracer:
         """Post one batch. Return an error message (None on success) and whether the request can be retried."""
         try:
             # Do not follow redirects, which could send the credential headers to another server.
-            async with session.post(self._url, data=body, allow_redirects=False) as answer:
-                if 200 <= answer.status < 300:
+            async with session.post(self._url, data=body, allow_redirects=False) as response:
+                if 200 <= response.status < 300:
                     return None, False
-                may_pass = answer.status in RETRYABLE
-                if may_pass:
-                    wait_s = seconds_in(answer.headers.get("Retry-After", ""))
+                is_retryable = response.status in RETRYABLE
+                if is_retryable:
+                    wait_s = seconds_in(response.headers.get("Retry-After", ""))
                     self._not_before = asyncio.get_running_loop().time() + wait_s
-                return f"HTTP status {answer.status}", may_pass
+                return f"HTTP status {response.status}", is_retryable
         except (aiohttp.ClientError, OSError) as error:
             number = getattr(error, "errno", None)
             return os.strerror(number) if number else type(error).__name__, True
 
-    def _report(self, trouble: str | None) -> None:
+    def _report(self, problem: str | None) -> None:
         """Log once when the collector becomes unreachable, and once when it recovers."""
-        if trouble is not None and not self._is_away:
+        if problem is not None and not self._is_away:
             reason = Reason.COLLECTOR_UNREACHABLE
             log.warning(
-                reason.summary, reason=reason.code, detail=f"{self._url}: {trouble}", advice=reason.advice
+                reason.summary, reason=reason.code, detail=f"{self._url}: {problem}", advice=reason.advice
             )
-        elif trouble is None and self._is_away:
+        elif problem is None and self._is_away:
             log.info("the collector accepts traces again")
-        self._is_away = trouble is not None
+        self._is_away = problem is not None
 
     def _encoded(self, spans: Sequence[Span]) -> bytes:
         """Encode spans as an OTLP request, converting event loop times to wall-clock times."""
@@ -151,13 +151,13 @@ class OtlpTracer:
         # Most spans of one message or phase share their attributes.
         shared = {id(span.attributes): span.attributes for span in spans}
         attributes = {key: _attributes(each) for key, each in shared.items()}
-        told = [_otlp(span, attributes[id(span.attributes)], clock) for span in spans]
-        of_node = ResourceSpans(resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=told)])
+        otlp_spans = [_otlp(span, attributes[id(span.attributes)], clock) for span in spans]
+        of_node = ResourceSpans(resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=otlp_spans)])
         return ExportTraceServiceRequest(resource_spans=[of_node]).SerializeToString()
 
 
 def _otlp(span: Span, attributes: list[KeyValue], clock: float) -> OtlpSpan:
-    told = OtlpSpan(
+    otlp_span = OtlpSpan(
         trace_id=span.context.trace_id.to_bytes(TRACE_ID_BYTES, "big"),
         span_id=span.context.span_id.to_bytes(SPAN_ID_BYTES, "big"),
         parent_span_id=b"" if span.parent is None else span.parent.span_id.to_bytes(SPAN_ID_BYTES, "big"),
@@ -168,10 +168,10 @@ def _otlp(span: Span, attributes: list[KeyValue], clock: float) -> OtlpSpan:
         attributes=attributes,
     )
     if span.reason is not None:
-        told.attributes.append(_attribute("hourglass.reason", span.reason.code))
+        otlp_span.attributes.append(_attribute("hourglass.reason", span.reason.code))
         if span.reason.fault is not Fault.NOBODY:
-            told.status.CopyFrom(Status(code=Status.STATUS_CODE_ERROR, message=span.reason.summary))
-    return told
+            otlp_span.status.CopyFrom(Status(code=Status.STATUS_CODE_ERROR, message=span.reason.summary))
+    return otlp_span
 
 
 def _attributes(values: Mapping[str, object]) -> list[KeyValue]:

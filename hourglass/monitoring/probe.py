@@ -21,37 +21,39 @@ def complaint(url: str = NODE) -> str | None:
 
     If the URL has no path, `/readyz` is requested.
     """
-    asked = urlsplit(url)
-    if asked.scheme != "http" or asked.hostname is None:
+    parts = urlsplit(url)
+    if parts.scheme != "http" or parts.hostname is None:
         return f"Invalid URL {url}: expected an HTTP URL such as {NODE}."
     try:
-        with closing(HTTPConnection(asked.hostname, asked.port, timeout=TIMEOUT_S)) as connection:
-            connection.request("GET", asked.path.rstrip("/") or READY)
-            answer = connection.getresponse()
-            body = answer.read()
+        with closing(HTTPConnection(parts.hostname, parts.port, timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", parts.path.rstrip("/") or READY)
+            response = connection.getresponse()
+            body = response.read()
     except (OSError, HTTPException, ValueError) as error:
-        why = str(error) or type(error).__name__
+        cause = str(error) or type(error).__name__
         return (
-            f"{url} is not responding: {why}. → Check that the node is running and that its settings have an "
+            f"{url} is not responding: {cause}. → Check that the node is running and that its settings have an "
             "`api` section."
         )
-    return None if answer.status == 200 else _failing(body) or f"{url} returned HTTP status {answer.status}."
+    return (
+        None if response.status == 200 else _failing(body) or f"{url} returned HTTP status {response.status}."
+    )
 
 
 def _failing(body: bytes) -> str:
     try:
         checks = json.loads(body)["checks"]
-        return "\n".join(f"{name}: {one['says']}" for name, one in checks.items() if not one["passes"])
+        return "\n".join(f"{name}: {check['says']}" for name, check in checks.items() if not check["passes"])
     except (ValueError, KeyError, TypeError, AttributeError):
         return ""
 
 
 def main() -> int:
     """Run the probe, print any problems to stderr, and return the exit code."""
-    wrong = complaint(*sys.argv[1:2])
-    if wrong is not None:
-        sys.stderr.write(wrong + "\n")
-    return int(wrong is not None)
+    problems = complaint(*sys.argv[1:2])
+    if problems is not None:
+        sys.stderr.write(problems + "\n")
+    return int(problems is not None)
 
 
 if __name__ == "__main__":

@@ -27,13 +27,13 @@ def ask_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[
 
 def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: bytes, token: str) -> str:
     """Submit an approval to an aggregator. Return an error message, or an empty string on success."""
-    asked = request(f"{url}/executions/0x{execution_id.hex()}/approvals", token)
-    asked.data = json.dumps({"phase": phase, "approval": "0x" + approval.hex()}).encode("ascii")
+    http_request = request(f"{url}/executions/0x{execution_id.hex()}/approvals", token)
+    http_request.data = json.dumps({"phase": phase, "approval": "0x" + approval.hex()}).encode("ascii")
     try:
-        answer = json.loads(fetch(asked, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status=True))
+        response = json.loads(fetch(http_request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status=True))
     except (OSError, ValueError, RecursionError) as error:
         return f"no valid response: {type(error).__name__}"
-    match answer:
+    match response:
         case {"signer": str()}:
             return ""
         case {"detail": str(detail)}:
@@ -55,13 +55,13 @@ def ask_readiness(url: str, token: str = "") -> dict[str, dict[str, Any]]:
 
 def ask_records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
     """Return one section of an aggregator's records of the execution, or None if it does not respond."""
-    known = _get(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)
-    return known if isinstance(known, list) else None
+    records = _get(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)
+    return records if isinstance(records, list) else None
 
 
 def _get(url: str, token: str, any_status: bool = False) -> dict[str, Any]:
     try:
-        answer = json.loads(fetch(request(url, token), API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status))
+        response = json.loads(fetch(request(url, token), API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status))
     except (OSError, ValueError, RecursionError):
         return {}  # no valid response
-    return answer if isinstance(answer, dict) else {}
+    return response if isinstance(response, dict) else {}

@@ -144,21 +144,21 @@ def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
 def _routes(
     node: Watched, exposition: Exposition, guarded: Callable[[RequestHandler], RequestHandler]
 ) -> list[web.RouteDef]:
-    numbers = Cached(exposition.text)
+    cached_metrics = Cached(exposition.text)
 
     async def alive(_: web.Request) -> web.Response:
         ended = [task.get_name() for task in node.main_tasks if task.done()]
         return web.json_response({"alive": not ended, "ended": ended}, status=503 if ended else 200)
 
     async def ready(_: web.Request) -> web.Response:
-        told = report(await exposition.readiness.failures())
-        return web.json_response(told, status=200 if told["ready"] else 503)
+        body = report(await exposition.readiness.failures())
+        return web.json_response(body, status=200 if body["ready"] else 503)
 
     async def status(_: web.Request) -> web.Response:
         return await json_answer(await node.status())
 
     async def metrics(_: web.Request) -> web.Response:
-        return web.Response(body=await numbers.get(), headers={"Content-Type": CONTENT_TYPE})
+        return web.Response(body=await cached_metrics.get(), headers={"Content-Type": CONTENT_TYPE})
 
     return [
         web.get("/livez", alive),
@@ -180,35 +180,36 @@ async def json_answer(data: Any) -> web.Response:
     return web.Response(body=body, content_type="application/json", charset="utf-8")
 
 
-async def _write(data: Any, body: BytesIO, share: LoopShare) -> None:
+async def _write(data: Any, body: BytesIO, throttle: LoopShare) -> None:
     """Write `data` as JSON, serializing nested objects and lists piece by piece and yielding between pieces."""
     if isinstance(data, dict) and _is_deep(data):
         for number, (name, value) in enumerate(data.items()):
             body.write(f"{', ' if number else '{'}{json.dumps(name)}: ".encode())
-            await _write(value, body, share)
+            await _write(value, body, throttle)
         body.write(b"}")
     elif isinstance(data, AsyncIterator) or (isinstance(data, list) and any(map(_is_deep, data))):
-        begin = b"["
-        async for one in data if isinstance(data, AsyncIterator) else _each(data):
-            body.write(begin)
-            await _write(one, body, share)
-            begin = b", "
-        body.write(b"]" if begin == b", " else b"[]")
+        separator = b"["
+        async for item in data if isinstance(data, AsyncIterator) else _each(data):
+            body.write(separator)
+            await _write(item, body, throttle)
+            separator = b", "
+        body.write(b"]" if separator == b", " else b"[]")
     else:
         body.write(redact_json(json.dumps(data)).encode())
-        await share.pause()
+        await throttle.pause()
 
 
 def _is_deep(data: Any) -> bool:
     return isinstance(data, dict) and any(
-        isinstance(one, dict | AsyncIterator) or (isinstance(one, list) and one and isinstance(one[0], dict))
-        for one in data.values()
+        isinstance(item, dict | AsyncIterator)
+        or (isinstance(item, list) and item and isinstance(item[0], dict))
+        for item in data.values()
     )
 
 
 async def _each(items: Iterable[Any]) -> AsyncIterator[Any]:
-    for one in items:
-        yield one
+    for item in items:
+        yield item
 
 
 def is_website(host: str, peer: str | None, own: str) -> bool:

@@ -41,10 +41,10 @@ class SpanContext:
     @classmethod
     def of_peer(cls, traceparent: str | None, execution: ExecutionId) -> "SpanContext | None":
         """Parse a peer's `traceparent`. Return None if it is missing, invalid or belongs to another execution's trace."""
-        said = TRACEPARENT.fullmatch(traceparent or "")
-        if said is None:
+        parsed = TRACEPARENT.fullmatch(traceparent or "")
+        if parsed is None:
             return None
-        context = cls(int(said[1], 16), int(said[2], 16))
+        context = cls(int(parsed[1], 16), int(parsed[2], 16))
         return context if context.span_id and context.trace_id == trace_id_of(execution) else None
 
     @property
@@ -129,9 +129,9 @@ def step(tracer: Tracer, span: Span | None) -> Iterator[None]:
 
 def about(slot: ObservationSlot | Slot) -> dict[str, str | int]:
     """Return the span attributes that identify a slot: execution, phase, attempt and tick."""
-    found: dict[str, str | int] = {
+    attributes: dict[str, str | int] = {
         "hourglass.execution": f"0x{slot.execution_id.hex()}",
         "hourglass.phase": slot.phase_index,
         "hourglass.attempt": slot.attempt,
     }
-    return found | {"hourglass.tick": slot.tick} if slot.tick else found
+    return attributes | {"hourglass.tick": slot.tick} if slot.tick else attributes

@@ -83,10 +83,10 @@ class _SessionReplay:
         now = self._began = messages[0].at_ms / SECOND_MS
         self._receive(ClockMoved(self.attempt.terms.started_at), now)
         self._receive(Opened(), now)
-        for one in messages:
-            self._sleep(now, one.at_ms / SECOND_MS)
-            now = one.at_ms / SECOND_MS
-            self._deliver(one.message, now)
+        for recorded in messages:
+            self._sleep(now, recorded.at_ms / SECOND_MS)
+            now = recorded.at_ms / SECOND_MS
+            self._deliver(recorded.message, now)
             if self.decided is not None:
                 return
         self._receive(ClockMoved(self._while_open(self.attempt.ended_at)), now)
@@ -125,7 +125,7 @@ class _SessionReplay:
         """Perform an effect as `aggregator.session_driver` would, but without sending messages or transactions."""
         match effect:
             case PublishRequest(PhaseRequest() as request):
-                return tuple(_event_of(one) for one in self._answers if _answers(one, request))
+                return tuple(_event_of(response) for response in self._answers if _answers(response, request))
             case Certify():
                 return (self._certify(effect),)
             case Submit(round, result):
@@ -152,19 +152,19 @@ class _SessionReplay:
         self.decided = Decided(round, result, stake, now - self._began)
 
 
-def _event_of(answer: Answer) -> Event:
-    match answer:
+def _event_of(response: Answer) -> Event:
+    match response:
         case Observation():
-            return ObservationReceived(answer)
+            return ObservationReceived(response)
         case Attestation():
-            return AttestationReceived(answer)
+            return AttestationReceived(response)
 
 
-def _answers(answer: Answer, request: PhaseRequest) -> bool:
+def _answers(response: Answer, request: PhaseRequest) -> bool:
     """Return True if an agent would resend this response when it receives the request."""
-    slot = answer.slot.observation_slot if isinstance(answer, Attestation) else answer.slot
-    asked = not request.wanted or answer.operator in request.wanted
-    return asked and slot == request.slot
+    slot = response.slot.observation_slot if isinstance(response, Attestation) else response.slot
+    is_requested = not request.wanted or response.operator in request.wanted
+    return is_requested and slot == request.slot
 
 
 def _chain_time(message: Message, terms: AttemptTerms) -> ChainTime:

@@ -64,10 +64,13 @@ class RecordedAttempt:
 def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
     """Return the recording's attempts in start order. Raises `ValueError` if the events are inconsistent."""
     _check_events(recording)
-    tables = {(one.operator_set, one.reference_timestamp): one for one in recording.tables}
+    tables = {
+        (operator_table.operator_set, operator_table.reference_timestamp): operator_table
+        for operator_table in recording.tables
+    }
     messages: dict[ObservationSlot, list[RecordedMessage]] = defaultdict(list)
-    for one in sorted(recording.messages, key=lambda one: one.at_ms):
-        messages[slot_of(one.message)].append(one)
+    for recorded in sorted(recording.messages, key=lambda recorded: recorded.at_ms):
+        messages[slot_of(recorded.message)].append(recorded)
     found = []
     for events in attempts_in(recording.events):
         started = events.started
@@ -79,7 +82,7 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
             )
         slot = phase_slot(recording.chain_id, recording.state_machine, started)
         inputs, completed = events.inputs(phase), events.completed
-        is_ahead = completed is not None and completed.round >= FIRST_ROUND_AHEAD
+        is_speculative = completed is not None and completed.round >= FIRST_ROUND_AHEAD
         terms = AttemptTerms(
             _aggregator(completed, recording.aggregators),
             slot,
@@ -91,11 +94,13 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
             inputs.trigger_data,
             table,
             recording.aggregators,
-            certified=() if is_ahead else None,
-            round_ahead=completed.round if completed is not None and is_ahead else FIRST_ROUND_AHEAD,
+            certified=() if is_speculative else None,
+            round_ahead=completed.round if completed is not None and is_speculative else FIRST_ROUND_AHEAD,
         )
         found.append(RecordedAttempt(events, terms, tuple(messages[slot])))
-    return tuple(sorted(found, key=lambda one: (one.terms.started_at, one.terms.slot.phase_index)))
+    return tuple(
+        sorted(found, key=lambda attempt: (attempt.terms.started_at, attempt.terms.slot.phase_index))
+    )
 
 
 def check_recording(recording: Recording) -> None:
@@ -103,18 +108,18 @@ def check_recording(recording: Recording) -> None:
     if not recording.events or not isinstance(recording.events[0].event, WorkflowExecutionStarted):
         raise ValueError("the recording's first event does not start an execution")
     attempts_of(recording)
-    if any(one.message.slot.execution_id != recording.execution_id for one in recording.messages):
+    if any(recorded.message.slot.execution_id != recording.execution_id for recorded in recording.messages):
         raise ValueError("the recording contains a message about another execution")
 
 
-def _aggregator(completed: PhaseCompleted | None, listed: tuple[Address, ...]) -> Address:
-    if completed is not None and completed.submitter in listed:
+def _aggregator(completed: PhaseCompleted | None, allowlist: tuple[Address, ...]) -> Address:
+    if completed is not None and completed.submitter in allowlist:
         return completed.submitter
-    return listed[0] if listed else ZERO_ADDRESS
+    return allowlist[0] if allowlist else ZERO_ADDRESS
 
 
 def _check_events(recording: Recording) -> None:
-    definition, events = recording.workflow.definition, [one.event for one in recording.events]
+    definition, events = recording.workflow.definition, [recorded.event for recorded in recording.events]
     for event in events:
         if event.execution_id != recording.execution_id:
             raise ValueError("the recording contains an event of another execution")
@@ -148,28 +153,28 @@ def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
     completed, terms = attempt.completed, attempt.terms
     if completed is None:
         return ()
-    whole = DecidedSlot(terms.slot.in_round(completed.round), completed.result)
+    phase_result = DecidedSlot(terms.slot.in_round(completed.round), completed.result)
     if not terms.plan.ticks:
-        return (whole,)
+        return (phase_result,)
     try:
         values = decode_series(completed.result).values
     except ValueError:
-        return (whole,)
+        return (phase_result,)
     certified: dict[Tick, CertifiedTick] = {}
-    for one in certified_ticks(attempt):
-        if one.tick in values and _value_of(one) == values[one.tick]:
-            certified.setdefault(one.tick, one)
+    for certified_tick in certified_ticks(attempt):
+        if certified_tick.tick in values and _value_of(certified_tick) == values[certified_tick.tick]:
+            certified.setdefault(certified_tick.tick, certified_tick)
     ticks = (
-        DecidedSlot(terms.slot.at_tick(tick).in_round(one.round), one.value)
-        for tick, one in sorted(certified.items())
+        DecidedSlot(terms.slot.at_tick(tick).in_round(certified_tick.round), certified_tick.value)
+        for tick, certified_tick in sorted(certified.items())
     )
-    return (*ticks, whole)
+    return (*ticks, phase_result)
 
 
 def certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
     """Yield the tick certificates in the recording. They come from the bus, and have not been verified."""
-    for one in attempt.messages:
-        match one.message:
+    for recorded in attempt.messages:
+        match recorded.message:
             case TickCertificate(certified=tick):
                 yield tick
             case SeriesProposal(certified=ticks):
@@ -178,8 +183,8 @@ def certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
                 pass
 
 
-def _value_of(one: CertifiedTick) -> bytes | None:
+def _value_of(tick: CertifiedTick) -> bytes | None:
     try:
-        return TickValue.decode(one.value).value
+        return TickValue.decode(tick.value).value
     except ValueError:
         return None

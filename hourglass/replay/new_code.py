@@ -90,20 +90,24 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
 
 
 async def _rerun(
-    one: DecidedSlot, attempt: RecordedAttempt, workflow: Workflow, tools: ReplayTools
+    decided: DecidedSlot, attempt: RecordedAttempt, workflow: Workflow, tools: ReplayTools
 ) -> RerunResult:
-    defined, slot = attempt.terms.phase, one.slot
+    recorded_phase, slot = attempt.terms.phase, decided.slot
 
     def compared(verdict: ReplayVerdict, recorded: str, now: str) -> RerunResult:
-        return RerunResult(slot.phase_index, defined.name, slot.attempt, slot.tick, verdict, recorded, now)
+        return RerunResult(
+            slot.phase_index, recorded_phase.name, slot.attempt, slot.tick, verdict, recorded, now
+        )
 
     phase = workflow.phases[slot.phase_index] if slot.phase_index < len(workflow.phases) else None
-    if phase is None or (phase.name, phase.phase_type) != (defined.name, defined.phase_type):
-        there = "nothing" if phase is None else f"{phase.name!r}, {phase.phase_type.name}"
-        return compared(ReplayVerdict.DIFFERS, shown(one.result), f"the new code has {there} in its place")
-    recorded = _decoded(one.result, phase, slot.tick)
+    if phase is None or (phase.name, phase.phase_type) != (recorded_phase.name, recorded_phase.phase_type):
+        replacement = "nothing" if phase is None else f"{phase.name!r}, {phase.phase_type.name}"
+        return compared(
+            ReplayVerdict.DIFFERS, shown(decided.result), f"the new code has {replacement} in its place"
+        )
+    recorded = _decoded(decided.result, phase, slot.tick)
     try:
-        value = await result_in(slot, attempt, tools, one.result)
+        value = await result_in(slot, attempt, tools, decided.result)
     except ChainError as error:
         return compared(
             ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
@@ -113,7 +117,7 @@ async def _rerun(
             return compared(
                 ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
             )
-        if tools.past is None and _awaits_event(defined):
+        if tools.past is None and _awaits_event(recorded_phase):
             return compared(
                 ReplayVerdict.GAP,
                 recorded,
@@ -123,11 +127,11 @@ async def _rerun(
     if value is None:
         return compared(ReplayVerdict.GAP, recorded, "the proposal is not in the recording")
     now = _decoded(value, phase, slot.tick)
-    if value == one.result:
+    if value == decided.result:
         return compared(ReplayVerdict.EXACT, recorded, now)
     if now == recorded:
         # The displayed values are truncated before the first difference.
-        now += f" differs from byte {alike(value, one.result)} on"
+        now += f" differs from byte {alike(value, decided.result)} on"
     return compared(ReplayVerdict.DIFFERS, recorded, now)
 
 

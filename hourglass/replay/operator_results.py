@@ -72,11 +72,11 @@ async def result_in(
         return await _result(attempt.terms.request(attempt.terms.slot), attempt, tools, 0.0)
     refusal: RefusedError | None = None
     other: bytes | None = None
-    for one in attempt.messages:
-        message = one.message
+    for recorded_message in attempt.messages:
+        message = recorded_message.message
         if not isinstance(message, Proposal | SeriesProposal) or message.slot != slot:
             continue
-        known_s = (one.at_ms - attempt.messages[0].at_ms) / SECOND_MS
+        known_s = (recorded_message.at_ms - attempt.messages[0].at_ms) / SECOND_MS
         try:
             value = await _result(message, attempt, tools, known_s)
         except RefusedError as error:
@@ -113,22 +113,24 @@ def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[Decided
 def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
     """Return True if the slot has a validly signed proposal, whether or not its sender was the leader."""
     return any(
-        recover_signer(digest_of(one.message), one.message.signature) == one.message.aggregator
-        for one in attempt.messages
-        if isinstance(one.message, Proposal | SeriesProposal) and one.message.slot == slot
+        recover_signer(digest_of(recorded_message.message), recorded_message.message.signature)
+        == recorded_message.message.aggregator
+        for recorded_message in attempt.messages
+        if isinstance(recorded_message.message, Proposal | SeriesProposal)
+        and recorded_message.message.slot == slot
     )
 
 
-async def _result(question: Question, attempt: RecordedAttempt, tools: ReplayTools, known_s: float) -> bytes:
+async def _result(message: Question, attempt: RecordedAttempt, tools: ReplayTools, known_s: float) -> bytes:
     terms = attempt.terms
-    slot = question.slot.observation_slot if isinstance(question.slot, Slot) else question.slot
-    me = Identity(terms.table.operators[0].address, slot.chain_id, slot.state_machine)
+    slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
+    identity = Identity(terms.table.operators[0].address, slot.chain_id, slot.state_machine)
     decided_at = _decided_at(attempt, slot.tick)
     evidence = replace(_evidence(attempt, tools.workflow, decided_at), known_s=known_s)
-    if isinstance(question, PhaseRequest):
-        evidence = replace(evidence, payload=await whole_payload_of(question.payload, tools.past))
-    io = ReplayIO(me, evidence, attempt.ended_at or terms.started.deadline, tools)
-    await Duty(me, io, slot).answer(question)
+    if isinstance(message, PhaseRequest):
+        evidence = replace(evidence, payload=await whole_payload_of(message.payload, tools.past))
+    io = ReplayIO(identity, evidence, attempt.ended_at or terms.started.deadline, tools)
+    await Duty(identity, io, slot).answer(message)
     if io.result is None:
         raise AssertionError("a new duty must either produce a result or refuse")
     return io.result

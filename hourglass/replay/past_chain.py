@@ -36,21 +36,21 @@ class PastChain:
         evidence, phase = code.evidence, code.evidence.phase
         began, ended = await self._block_at(evidence.view.started_at), await self._block_at(ended_at)
         view = replace(evidence.view, started_block=began.block, block=ended.block, as_of=ended.time)
-        then, met = replace(evidence, view=view), Met()
+        past_evidence, met = replace(evidence, view=view), Met()
         if PLANS[phase.phase_type].gated and phase.options.trigger_mode is TriggerMode.OPERATORS:
-            knowing = replace(me, deliveries=self.deliveries)
-            met = await met_then(replace(code, evidence=then), self.chain, handlers, knowing)
-        point = await read_point_of(code.request.slot, then, self.chain, met.held_since, 0)
+            identity = replace(me, deliveries=self.deliveries)
+            met = await met_then(replace(code, evidence=past_evidence), self.chain, handlers, identity)
+        point = await read_point_of(code.request.slot, past_evidence, self.chain, met.held_since, 0)
         return replace(code, point=point, awaited=met.awaited)
 
-    async def _block_at(self, when: ChainTime) -> ReadBlock:
+    async def _block_at(self, timestamp: ChainTime) -> ReadBlock:
         """Return the first block at or after the timestamp, or the head block if there is none."""
         number, head = await self.chain.start_block(), await self.chain.head()
         first = await self.chain.block(BlockNumber(number))
         if first is None:
             raise ChainError(Reason.STATE_UNAVAILABLE, f"The endpoint has no block {number}.")
         early, late = ReadBlock(first.number, first.timestamp), ReadBlock(head.number, head.timestamp)
-        return await first_from(when, early, late, self.chain) or late
+        return await first_from(timestamp, early, late, self.chain) or late
 
 
 async def whole_payload_of(payload: bytes, past: PastChain | None) -> bytes | None:

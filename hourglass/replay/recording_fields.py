@@ -72,8 +72,8 @@ def _boolean(value: object) -> bool:
     return value
 
 
-def _numbered(kind: Callable[[int], Any], most: int) -> Shape:
-    shape = integer(most)
+def _numbered(kind: Callable[[int], Any], maximum: int) -> Shape:
+    shape = integer(maximum)
     return Shape(int, lambda value: kind(shape.unpack(value)), shape.schema)
 
 
@@ -148,7 +148,7 @@ ECDSA_TABLE = fields_of(
 )
 ECDSA_TABLE_FIELDS = len(fields(EcdsaOperatorTable))
 TABLE = Shape(
-    lambda one: (BN254_TABLE if isinstance(one, OperatorTable) else ECDSA_TABLE).pack(one),
+    lambda table: (BN254_TABLE if isinstance(table, OperatorTable) else ECDSA_TABLE).pack(table),
     lambda value: (
         ECDSA_TABLE if isinstance(value, list) and len(value) == ECDSA_TABLE_FIELDS else BN254_TABLE
     ).unpack(value),
@@ -182,8 +182,8 @@ EVENT_NAMES = {kind.__name__: shape for kind, shape in EVENTS.items()}
 
 def _read_event(value: object) -> ExecutionEvent:
     match value:
-        case [str(name), said] if name in EVENT_NAMES:
-            event: ExecutionEvent = EVENT_NAMES[name].unpack(said)
+        case [str(name), packed_fields] if name in EVENT_NAMES:
+            event: ExecutionEvent = EVENT_NAMES[name].unpack(packed_fields)
             return event
         case _:
             raise malformed("Expected an event's name and its fields.")

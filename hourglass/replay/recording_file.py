@@ -117,20 +117,20 @@ def unsealed(data: bytes) -> bytes:
         raise _unusable("The file lacks its content or its hash.")
     content = _inflated(packed)
     if keccak(content) != expected:
-        says = expected[:WORD_BYTES].hex()
+        stored_hash = expected[:WORD_BYTES].hex()
         raise _unusable(
-            f"The content hashes to 0x{keccak(content).hex()}, but the file's stored hash is 0x{says}."
+            f"The content hashes to 0x{keccak(content).hex()}, but the file's stored hash is 0x{stored_hash}."
         )
     return content
 
 
 def _inflated(packed: bytes) -> bytes:
-    inflating = zlib.decompressobj()
+    decompressor = zlib.decompressobj()
     try:
-        content = inflating.decompress(packed, MAX_CONTENT_BYTES)
+        content = decompressor.decompress(packed, MAX_CONTENT_BYTES)
     except zlib.error as error:
         raise _unusable(f"The compressed content is damaged: {error}.") from error
-    if not inflating.eof or inflating.unused_data:
+    if not decompressor.eof or decompressor.unused_data:
         raise _unusable(
             "The compressed content is truncated, has trailing data, or expands to more than "
             f"{MAX_CONTENT_BYTES} bytes."

@@ -71,17 +71,17 @@ def replay_definition(recording: Recording) -> ReplayFinding:
     """Check that the recorded workflow definition is the one that was executed."""
     workflow = recording.workflow
     definition = workflow.definition
-    known = definition_hash(definition)
-    named = workflow_id(
+    computed_hash = definition_hash(definition)
+    computed_id = workflow_id(
         recording.chain_id, recording.state_machine, workflow.creator, definition.name, workflow.version
     )
     started = recording.events[0].event
-    if (known, named) == (workflow.definition_hash, getattr(started, "workflow_id", None)):
+    if (computed_hash, computed_id) == (workflow.definition_hash, getattr(started, "workflow_id", None)):
         return exact("definition", "matches the definition hash on chain")
     return differs(
         "definition",
-        f"hashes to 0x{known.hex()}, but the contract has 0x{workflow.definition_hash.hex()}; as version "
-        f"{workflow.version} its workflow ID is 0x{named.hex()}",
+        f"hashes to 0x{computed_hash.hex()}, but the contract has 0x{workflow.definition_hash.hex()}; as version "
+        f"{workflow.version} its workflow ID is 0x{computed_id.hex()}",
     )
 
 
@@ -139,28 +139,34 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatur
     signed: dict[Digest, list[tuple[Address, Signature]]] = defaultdict(list)
     for recorded in attempt.messages:
         match recorded.message:
-            case Observation() as one if table.index_of(one.operator) is not None:
+            case Observation() as message if table.index_of(message.operator) is not None:
                 found.observations += 1
-                if not is_authentic(one.observation, one.slot, one.operator_set, one.inputs_hash):
-                    found.invalid.append(one.operator)
-            case Attestation() as signed_ahead if (
-                signed_ahead.slot.round >= FIRST_ROUND_AHEAD
-                and signed_ahead.reference_timestamp != table.reference_timestamp
+                if not is_authentic(
+                    message.observation, message.slot, message.operator_set, message.inputs_hash
+                ):
+                    found.invalid.append(message.operator)
+            case Attestation() as speculative if (
+                speculative.slot.round >= FIRST_ROUND_AHEAD
+                and speculative.reference_timestamp != table.reference_timestamp
             ):
                 pass  # Speculative attestation for a mispredicted table, which the recording may lack.
-            case Attestation() as one if table.index_of(one.operator) is not None:
+            case Attestation() as message if table.index_of(message.operator) is not None:
                 found.attestations += 1
-                about = message_hash(one.slot, one.operator_set, one.inputs_hash, one.result)
+                signed_hash = message_hash(
+                    message.slot, message.operator_set, message.inputs_hash, message.result
+                )
                 try:
-                    signed[table.digest(about)].append((one.operator, read_signature(table, one.signature)))
+                    signed[table.digest(signed_hash)].append(
+                        (message.operator, read_signature(table, message.signature))
+                    )
                 except PointError:
-                    found.invalid.append(one.operator)
+                    found.invalid.append(message.operator)
             case _:
                 pass
     for digest, pairs in signed.items():
         bad = set(invalid_among(table, digest, pairs, tools.backend, tools.entropy))
-        found.invalid += [pairs[place][0] for place in sorted(bad)]
-        found.valid[digest] |= dict(pair for place, pair in enumerate(pairs) if place not in bad)
+        found.invalid += [pairs[index][0] for index in sorted(bad)]
+        found.valid[digest] |= dict(pair for index, pair in enumerate(pairs) if index not in bad)
     return found
 
 
@@ -168,10 +174,10 @@ def _signatures(found: _Signatures) -> ReplayFinding:
     count = f"{found.observations} observations, {found.attestations} attestations"
     if not found.invalid:
         return exact("signatures", f"{count}: all signatures are valid")
-    whose = ", ".join(sorted({str(one) for one in found.invalid}))
+    operators = ", ".join(sorted({str(operator) for operator in found.invalid}))
     return gap(
         "signatures",
-        f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name these operators: {whose}",
+        f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name these operators: {operators}",
     )
 
 
@@ -182,53 +188,57 @@ async def _values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFi
     """Recompute the values of a phase with observations. Other phases need the author's handlers, so they are skipped."""
     if not attempt.terms.plan.observes:
         return []
-    found = [await _value(one, attempt, tools) for one in decided_slots(attempt)]
-    ticks = [one for one in found[:-1] if one.verdict is ReplayVerdict.EXACT]
-    others = [one for one in found if one not in ticks]
+    found = [await _value(decided, attempt, tools) for decided in decided_slots(attempt)]
+    ticks = [finding for finding in found[:-1] if finding.verdict is ReplayVerdict.EXACT]
+    others = [finding for finding in found if finding not in ticks]
     return (
         [exact("ticks", f"{len(ticks)} ticks reduce to their certified values"), *others] if ticks else found
     )
 
 
-async def _value(one: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools) -> ReplayFinding:
-    what = f"tick {one.slot.tick}" if one.slot.tick else "value"
+async def _value(decided: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools) -> ReplayFinding:
+    subject = f"tick {decided.slot.tick}" if decided.slot.tick else "value"
     try:
-        value = await result_in(one.slot, attempt, tools, one.result)
+        value = await result_in(decided.slot, attempt, tools, decided.result)
     except HandlerError as error:
         if error.reason is Reason.REDUCER_UNKNOWN:
-            return gap(what, "the phase uses a custom reducer: pass --handlers to run it")
-        return differs(what, f"{error.reason.summary} {error.detail}")
+            return gap(subject, "the phase uses a custom reducer: pass --handlers to run it")
+        return differs(subject, f"{error.reason.summary} {error.detail}")
     except RefusedError as error:
-        if error.reason in UNEXPLAINED and was_proposed(one.slot, attempt):
-            return gap(what, UNEXPLAINED[error.reason])
-        return differs(what, f"operators refuse the proposal: {error.reason.summary} {error.detail}")
+        if error.reason in UNEXPLAINED and was_proposed(decided.slot, attempt):
+            return gap(subject, UNEXPLAINED[error.reason])
+        return differs(subject, f"operators refuse the proposal: {error.reason.summary} {error.detail}")
     if value is None:
-        return gap(what, f"the proposal of {round_name(one.slot.round)} is not in the recording")
-    gives = f"the proposal reduces to {shown(value)}"
-    if value == one.result:
-        return exact(what, gives)
-    return differs(what, f"{gives}, but a quorum signed {shown(one.result)}")
+        return gap(subject, f"the proposal of {round_name(decided.slot.round)} is not in the recording")
+    summary = f"the proposal reduces to {shown(value)}"
+    if value == decided.result:
+        return exact(subject, summary)
+    return differs(subject, f"{summary}, but a quorum signed {shown(decided.result)}")
 
 
 # ── The aggregator's decision ─────────────────────────────────────────────────────────────────────────
 
 
 def _decision(attempt: RecordedAttempt, decided: Decided | None) -> ReplayFinding:
-    what, completed = "decision", attempt.completed
+    subject, completed = "decision", attempt.completed
     if decided is None:
         if completed is None:
-            return exact(what, "no result reached a quorum, as in the original run")
-        return gap(what, "the recorded responses do not reach a quorum, so some responses were not recorded")
+            return exact(subject, "no result reached a quorum, as in the original run")
+        return gap(
+            subject, "the recorded responses do not reach a quorum, so some responses were not recorded"
+        )
     total, threshold = attempt.terms.table.total_weights[0], attempt.terms.phase.consensus_threshold
-    how = (
+    summary = (
         f"{shown(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of {total} stake where "
         f"{f'{threshold * 100 / FULL:g} %' if threshold else 'any'} are needed, after {decided.after_s:.2f} s"
     )
     if completed is None:
-        return gap(what, f"{how}; the result was not submitted on chain, and the recording does not show why")
+        return gap(
+            subject, f"{summary}; the result was not submitted on chain, and the recording does not show why"
+        )
     if decided.result == completed.result:
-        return exact(what, how)
-    return differs(what, f"{how}; the contract accepted {shown(completed.result)}")
+        return exact(subject, summary)
+    return differs(subject, f"{summary}; the contract accepted {shown(completed.result)}")
 
 
 # ── The certificate ───────────────────────────────────────────────────────────────────────────────────
@@ -237,49 +247,52 @@ def _decision(attempt: RecordedAttempt, decided: Decided | None) -> ReplayFindin
 def _certificate(
     attempt: RecordedAttempt, completed: PhaseCompleted, signatures: _Signatures, tools: ReplayTools
 ) -> ReplayFinding:
-    what, table = "certificate", attempt.terms.table
+    subject, table = "certificate", attempt.terms.table
     if not attempt.certificate:
-        return gap(what, "the certificate was not found in the transaction that submitted the result")
+        return gap(subject, "the certificate was not found in the transaction that submitted the result")
     slot = attempt.terms.slot.in_round(completed.round)
-    about = message_hash(slot, table.operator_set, attempt.terms.inputs_hash, completed.result)
+    signed_hash = message_hash(slot, table.operator_set, attempt.terms.inputs_hash, completed.result)
     try:
         certificate = decode_certificate(table, attempt.certificate)
         signed = verify_any(certificate, table, tools.backend)
     except (RefusedError, ValueError) as error:
-        return differs(what, f"the verifier would reject the certificate: {error}")
-    if certificate.message_hash != about:
+        return differs(subject, f"the verifier would reject the certificate: {error}")
+    if certificate.message_hash != signed_hash:
         return differs(
-            what,
+            subject,
             f"the certificate signs 0x{certificate.message_hash.hex()}, but the result's message hash is "
-            f"0x{about.hex()}",
+            f"0x{signed_hash.hex()}",
         )
     if (signed[0], table.total_weights[0]) != (completed.signed_weight, completed.total_weight):
         counted = f"{signed[0]} of {table.total_weights[0]}"
-        said = f"{completed.signed_weight} of {completed.total_weight}"
-        return differs(what, f"the certificate has {counted} stake, but the contract counted {said}")
+        on_chain = f"{completed.signed_weight} of {completed.total_weight}"
+        return differs(subject, f"the certificate has {counted} stake, but the contract counted {on_chain}")
     if not quorum_reached(signed, table.total_weights, attempt.terms.phase.consensus_threshold):
-        return differs(what, f"the certificate's stake of {signed[0]} is below the threshold")
+        return differs(subject, f"the certificate's stake of {signed[0]} is below the threshold")
     return _recomputed(attempt, certificate, signatures, tools)
 
 
 def _recomputed(
     attempt: RecordedAttempt, certificate: AnyCertificate, signatures: _Signatures, tools: ReplayTools
 ) -> ReplayFinding:
-    what, table = "certificate", attempt.terms.table
+    subject, table = "certificate", attempt.terms.table
     signers = signers_of(certificate, table)
     known = signatures.valid.get(table.digest(certificate.message_hash), {})
     missing = signers - known.keys()
     if missing:
         return gap(
-            what,
+            subject,
             f"the certificate is valid, but the attestations of {len(missing)} of its {len(signers)} signers are "
             "not in the recording",
         )
-    mine = {who: known[who] for who in signers}
-    if certify_or_blame(table, certificate.message_hash, mine, tools.backend, tools.entropy) == certificate:
+    signer_signatures = {signer: known[signer] for signer in signers}
+    if (
+        certify_or_blame(table, certificate.message_hash, signer_signatures, tools.backend, tools.entropy)
+        == certificate
+    ):
         return exact(
-            what, f"rebuilt from {len(signers)} signatures, and identical to the on-chain certificate"
+            subject, f"rebuilt from {len(signers)} signatures, and identical to the on-chain certificate"
         )
     return differs(
-        what, "the certificate rebuilt from the recorded signatures differs from the on-chain certificate"
+        subject, "the certificate rebuilt from the recorded signatures differs from the on-chain certificate"
     )

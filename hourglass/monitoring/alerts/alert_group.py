@@ -69,9 +69,9 @@ class AlertGroup:
     """Alerts that the webhook has confirmed receiving as firing."""
     _told_at: float = float("-inf")
 
-    def look(self, numbers: MetricHistory, cause_of: CauseOf) -> None:
+    def look(self, metrics: MetricHistory, cause_of: CauseOf) -> None:
         """Evaluate the rule on the current metrics and update the state of its alerts."""
-        now, held = numbers.now, self.rule.condition.evaluate(numbers)
+        now, held = metrics.now, self.rule.condition.evaluate(metrics)
         for labels, value in held.items():
             known = self.alerts.get(labels)
             alert = Alert(
@@ -94,16 +94,16 @@ class AlertGroup:
             del self.alerts[labels]
 
     def _said(
-        self, own: Labels, value: float, cause_of: CauseOf
+        self, series_labels: Labels, value: float, cause_of: CauseOf
     ) -> tuple[Mapping[str, str], Mapping[str, str]]:
         """Build an alert's labels and annotations."""
         rule = self.rule
-        labels = {**self.node, **dict(own), "alertname": rule.name, "severity": rule.severity.value}
+        labels = {**self.node, **dict(series_labels), "alertname": rule.name, "severity": rule.severity.value}
         annotations = {
             "summary": filled(rule.summary, labels, value),
             "description": filled(rule.remedy, labels, value),
         }
-        for cause in filter(None, (cause_of(*label) for label in sorted(own))):
+        for cause in filter(None, (cause_of(*label) for label in sorted(series_labels))):
             annotations["reason"] = f"{cause.reason.code}: {cause}"
         return labels, annotations
 
@@ -112,8 +112,8 @@ class AlertGroup:
         firing = {labels: alert for labels, alert in self.alerts.items() if alert.fires}
         over = {labels: self.alerts[labels] for labels in self._offered - firing.keys()}
         silent_s = now - self._told_at
-        has_news = over or firing.keys() != self._told
-        if silent_s < self.rule.after_s or not (has_news or (firing and silent_s >= REPEAT_S)):
+        has_changes = over or firing.keys() != self._told
+        if silent_s < self.rule.after_s or not (has_changes or (firing and silent_s >= REPEAT_S)):
             return None
         self._offered |= firing.keys()
         return Notice(firing, over)
@@ -153,9 +153,9 @@ FORMS: Mapping[str | None, Callable[[float], str]] = {
 def filled(text: str, labels: Mapping[str, str], value: float) -> str:
     """Substitute the labels and the value into a Prometheus-style alert template."""
 
-    def said(place: re.Match[str]) -> str:
-        name = place["label"]
-        return FORMS[place["form"]](value) if name is None else labels.get(name, "")
+    def said(placeholder: re.Match[str]) -> str:
+        name = placeholder["label"]
+        return FORMS[placeholder["form"]](value) if name is None else labels.get(name, "")
 
     return PLACE.sub(said, text)
 
@@ -177,9 +177,9 @@ def body(notice: Notice) -> dict[str, Any]:
     The notification must contain at least one alert.
     """
     alerts = sorted(
-        (*notice.firing.values(), *notice.over.values()), key=lambda one: sorted(one.labels.items())
+        (*notice.firing.values(), *notice.over.values()), key=lambda alert: sorted(alert.labels.items())
     )
-    common = _common(one.labels for one in alerts)
+    common = _common(alert.labels for alert in alerts)
     group = {name: common[name] for name in GROUPED_BY if name in common}
     named = ", ".join(f'{name}="{value}"' for name, value in group.items())
     return {
@@ -190,9 +190,9 @@ def body(notice: Notice) -> dict[str, Any]:
         "receiver": RECEIVER,
         "groupLabels": group,
         "commonLabels": common,
-        "commonAnnotations": _common(one.annotations for one in alerts),
+        "commonAnnotations": _common(alert.annotations for alert in alerts),
         "externalURL": "",
-        "alerts": [_alert(one) for one in alerts],
+        "alerts": [_alert(alert) for alert in alerts],
     }
 
 
@@ -225,5 +225,9 @@ def _time(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
-def _common(each: Iterable[Mapping[str, str]]) -> dict[str, str]:
-    return dict(sorted(reduce(lambda one, other: dict(one.items() & other.items()), map(dict, each)).items()))
+def _common(label_sets: Iterable[Mapping[str, str]]) -> dict[str, str]:
+    return dict(
+        sorted(
+            reduce(lambda common, other: dict(common.items() & other.items()), map(dict, label_sets)).items()
+        )
+    )

@@ -57,22 +57,24 @@ class MetricHistory:
     def rise(self, name: str, window_s: int) -> Vector:
         """Return each counter's increase over the last `window_s` seconds, which must not exceed `RETENTION_S`."""
         return {
-            labels: sum(by for at, by in self._rises.get((name, labels), ()) if at > self.now - window_s)
+            labels: sum(
+                amount for at, amount in self._rises.get((name, labels), ()) if at > self.now - window_s
+            )
             for labels in self.value(name)
         }
 
-    def _note(self, series: tuple[str, Labels], by: float) -> None:
-        if by > 0:
-            rises = self._rises[series]
-            if rises and self.now - rises[-1][0] < GRAIN_S:
-                at, so_far = rises.pop()
-                rises.append((at, so_far + by))
+    def _note(self, series: tuple[str, Labels], amount: float) -> None:
+        if amount > 0:
+            increases = self._rises[series]
+            if increases and self.now - increases[-1][0] < GRAIN_S:
+                at, accumulated = increases.pop()
+                increases.append((at, accumulated + amount))
             else:
-                rises.append((self.now, by))
+                increases.append((self.now, amount))
         if series in self._rises:
-            rises = self._rises[series]
-            while rises and rises[0][0] <= self.now - KEPT_S:
-                rises.popleft()
+            increases = self._rises[series]
+            while increases and increases[0][0] <= self.now - KEPT_S:
+                increases.popleft()
 
 
 NOWHERE: Labels = frozenset()
@@ -90,7 +92,7 @@ class Expression(ABC):
     """Labels that are ignored when this expression is matched with the left-hand operand."""
 
     @abstractmethod
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the expression's current value for each label set."""
 
     def __add__(self, other: "Expression | float") -> "Expression":
@@ -122,9 +124,9 @@ class MetricSeries(Expression):
     name: str
     where: Mapping[str, str] = field(default_factory=dict)
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the metric's values whose labels match the selector."""
-        return self.among(numbers.value(self.name))
+        return self.among(metrics.value(self.name))
 
     def among(self, values: Vector) -> Vector:
         """Return the entries of `values` whose labels match the selector."""
@@ -151,9 +153,9 @@ class Increase(Expression):
                 f"window of {self.window_s} s is too long: counter increases are retained for only {KEPT_S} s"
             )
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the exact increase. Unlike Prometheus, this does not extrapolate, because no samples are missing."""
-        return self.series.among(numbers.rise(self.series.name, self.window_s))
+        return self.series.among(metrics.rise(self.series.name, self.window_s))
 
     def __str__(self) -> str:
         return f"increase({self.series}[{prometheus_duration(self.window_s)}])"
@@ -177,9 +179,9 @@ class Constant(Expression):
 class Now(Expression):
     """PromQL's `time()`: the current Unix timestamp."""
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the time of the last metrics update as a value without labels."""
-        return {NOWHERE: numbers.now}
+        return {NOWHERE: metrics.now}
 
     def __str__(self) -> str:
         return "time()"
@@ -192,9 +194,9 @@ class Ignoring(Expression):
     inner: Expression
     ignored: tuple[str, ...]
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the values of the wrapped expression."""
-        return self.inner.evaluate(numbers)
+        return self.inner.evaluate(metrics)
 
     def __str__(self) -> str:
         return f"ignoring ({', '.join(self.ignored)}) {self.inner}"
@@ -212,16 +214,20 @@ class _Joined(Expression):
         )
         return f"{left} {self.sign} {right}"
 
-    def pairs(self, numbers: MetricHistory) -> dict[Labels, tuple[float, float]]:
+    def pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
         """Return the left and right value for each label set that both operands have."""
-        left, right = self.left.evaluate(numbers), self.right.evaluate(numbers)
+        left, right = self.left.evaluate(metrics), self.right.evaluate(metrics)
         if isinstance(self.left, Constant | Now):
             return {labels: (left[NOWHERE], value) for labels, value in right.items()}
         if isinstance(self.right, Constant | Now):
             return {labels: (value, right[NOWHERE]) for labels, value in left.items()}
-        there = {_without(labels, self.right.ignored): value for labels, value in right.items()}
-        here = {_without(labels, self.right.ignored): value for labels, value in left.items()}
-        return {labels: (value, there[labels]) for labels, value in here.items() if labels in there}
+        right_series = {_without(labels, self.right.ignored): value for labels, value in right.items()}
+        left_series = {_without(labels, self.right.ignored): value for labels, value in left.items()}
+        return {
+            labels: (value, right_series[labels])
+            for labels, value in left_series.items()
+            if labels in right_series
+        }
 
 
 class Calculated(_Joined):
@@ -229,10 +235,10 @@ class Calculated(_Joined):
 
     binds = 3
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Apply the operator to each pair of matching values."""
         compute = ARITHMETIC[self.sign]
-        return {labels: compute(*both) for labels, both in self.pairs(numbers).items()}
+        return {labels: compute(*operands) for labels, operands in self.pairs(metrics).items()}
 
 
 class Compared(_Joined):
@@ -240,10 +246,10 @@ class Compared(_Joined):
 
     binds = 2
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the left-hand values for which the comparison is true."""
         holds = COMPARISONS[self.sign]
-        return {labels: both[0] for labels, both in self.pairs(numbers).items() if holds(*both)}
+        return {labels: operands[0] for labels, operands in self.pairs(metrics).items() if holds(*operands)}
 
 
 class Both(_Joined):
@@ -251,12 +257,12 @@ class Both(_Joined):
 
     binds = 1
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the left-hand values that have a matching series on the right."""
         ignored = self.right.ignored
-        there = {_without(labels, ignored) for labels in self.right.evaluate(numbers)}
-        left = self.left.evaluate(numbers)
-        return {labels: value for labels, value in left.items() if _without(labels, ignored) in there}
+        right_series = {_without(labels, ignored) for labels in self.right.evaluate(metrics)}
+        left = self.left.evaluate(metrics)
+        return {labels: value for labels, value in left.items() if _without(labels, ignored) in right_series}
 
 
 class Either(_Joined):
@@ -264,9 +270,9 @@ class Either(_Joined):
 
     binds = 0
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
+    def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the values of both operands. If both have a label set, the left-hand value wins."""
-        return {**self.right.evaluate(numbers), **self.left.evaluate(numbers)}
+        return {**self.right.evaluate(metrics), **self.left.evaluate(metrics)}
 
 
 def prometheus_duration(seconds: float) -> str:
@@ -277,8 +283,8 @@ def prometheus_duration(seconds: float) -> str:
     return f"{seconds:g}s"
 
 
-def _expression(one: Expression | float) -> Expression:
-    return one if isinstance(one, Expression) else Constant(one)
+def _expression(operand: Expression | float) -> Expression:
+    return operand if isinstance(operand, Expression) else Constant(operand)
 
 
 def _without(labels: Labels, names: tuple[str, ...]) -> Labels:

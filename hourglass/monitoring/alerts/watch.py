@@ -138,7 +138,7 @@ class AlertWatch:
 
     async def _tell(self) -> None:
         """Send all due notifications, even if some fail. Raises the last `WebhookError`."""
-        trouble: WebhookError | None = None
+        last_error: WebhookError | None = None
         for group in self.groups:
             notice = group.offer(time.time())
             if notice is None:
@@ -146,12 +146,12 @@ class AlertWatch:
             try:
                 await self.webhook.post(body(notice))
             except WebhookError as error:
-                trouble = error
+                last_error = error
                 continue
             group.told(notice, time.time())
             log.info("alerts sent", alert=group.rule.name, firing=len(notice.firing), over=len(notice.over))
-        if trouble is not None:
-            raise trouble
+        if last_error is not None:
+            raise last_error
         self._trouble = None
 
     def _say_why(self, state: RetryCallState) -> None:

@@ -37,26 +37,26 @@ class Webhook:
 
     async def post(self, body: dict[str, Any]) -> None:
         """Post a notification and wait for the response. Raises `WebhookError` unless the status is 2xx."""
-        limit = aiohttp.ClientTimeout(total=ANSWER_S)
+        timeout = aiohttp.ClientTimeout(total=ANSWER_S)
         try:
             async with (
                 aiohttp.ClientSession(
-                    timeout=limit, headers=self._headers, json_serialize=_serialized
+                    timeout=timeout, headers=self._headers, json_serialize=_serialized
                 ) as session,
                 # Do not follow redirects, which could send the token to another server.
-                session.post(self.url, json=body, allow_redirects=False) as answer,
+                session.post(self.url, json=body, allow_redirects=False) as response,
             ):
-                status = answer.status
+                status = response.status
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             # Drop the original exception, because its message may contain the URL.
             raise self._error(Reason.WEBHOOK_UNREACHABLE, type(error).__name__) from None
         if not 200 <= status < 300:
-            may_pass = status >= 500 or status == TOO_MANY_REQUESTS
-            reason = Reason.WEBHOOK_UNREACHABLE if may_pass else Reason.WEBHOOK_REFUSED
+            is_transient = status >= 500 or status == TOO_MANY_REQUESTS
+            reason = Reason.WEBHOOK_UNREACHABLE if is_transient else Reason.WEBHOOK_REFUSED
             raise self._error(reason, f"HTTP status {status}")
 
-    def _error(self, reason: Reason, what: str) -> WebhookError:
-        return WebhookError(reason, f"{self.host}: {what}.")
+    def _error(self, reason: Reason, problem: str) -> WebhookError:
+        return WebhookError(reason, f"{self.host}: {problem}.")
 
 
 def _serialized(body: object) -> str:
