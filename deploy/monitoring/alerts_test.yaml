@@ -18,7 +18,7 @@ tests:
           - exp_labels: {severity: critical, instance: agent-1, check: bus}
             exp_annotations:
               summary: "agent-1 is not ready: its check `bus` fails."
-              description: "`hourglass health URL` says why, and what to do."
+              description: "Run `hourglass health URL` to see the cause and how to fix it."
 
   - name: an operator counts in one of its sets and not in the other; an agent that signs nothing is not ready
     interval: 1m
@@ -38,15 +38,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: agent-1, operator_set: 0x02/1}
             exp_annotations:
-              summary: "agent-1 does not count in operator set 0x02/1."
-              description: "The set's newest table lacks the operator, or has another key. `hourglass doctor` shows the difference from the registration. After a new registration, wait for the next table."
+              summary: "The signatures of agent-1 do not count in operator set 0x02/1."
+              description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. After a new registration, wait for the next table."
       - eval_time: 15m
         alertname: HourglassNodeNotReady
         exp_alerts:
           - exp_labels: {severity: critical, instance: agent-2, check: phases}
             exp_annotations:
               summary: "agent-2 is not ready: its check `phases` fails."
-              description: "`hourglass health URL` says why, and what to do."
+              description: "Run `hourglass health URL` to see the cause and how to fix it."
 
   - name: stake that signs is close to the threshold before it is missed
     interval: 1m
@@ -66,8 +66,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1}
             exp_annotations:
-              summary: "The stake that signs in operator set 0x01/1 is barely enough."
-              description: "70% of the set's stake signs. If more operators fail, phases time out: find out which ones are silent."
+              summary: "The participating stake in operator set 0x01/1 is close to or below the threshold."
+              description: "70% of the operator set's stake is signing. If more operators fail, phases will time out. Find out which operators are not responding."
 
   - name: strangers have cost as much as they may
     interval: 1m
@@ -83,8 +83,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, call: submit_phase_result, outcome: strangers_capped}
             exp_annotations:
-              summary: "a pays for no more free executions of strangers today."
-              description: "Everybody else's go on. docs/operators/run-an-aggregator.md#what-strangers-can-cost says whom this affects, and what to do."
+              summary: "a has reached its daily spending limit for unsponsored (third-party) executions."
+              description: "Sponsored and paid executions continue. For who is affected and what to do, see docs/operators/run-an-aggregator.md#what-strangers-can-cost."
 
   - name: one operator of two is silent, a phase has no quorum, an account runs dry
     interval: 1m
@@ -111,29 +111,29 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, operator: "0xbb"}
             exp_annotations:
-              summary: "Operator 0xbb signs hardly any phase."
-              description: "Its agent is down, cut off or refuses: `hourglass status` shows the reason."
+              summary: "Operator 0xbb signs fewer than 10% of phases."
+              description: "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason."
       - eval_time: 15m
         alertname: HourglassOperatorFloods
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, operator: "0xbb"}
             exp_annotations:
-              summary: "Operator 0xbb sends so much that a ignores it for a while."
-              description: "The other operators' answers go on. Have this one look for a loop or a stolen key. docs/operators/secure-the-bus.md#one-member-sends-too-much says how to keep it off the bus."
+              summary: "a is temporarily ignoring operator 0xbb, which sends too many messages."
+              description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#one-member-sends-too-much."
       - eval_time: 15m
         alertname: HourglassPhaseAtRisk
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "2 open phases may miss their threshold."
-              description: "`hourglass status` shows who has not signed, and why."
+              description: "Run `hourglass status` to see which operators have not signed, and why."
       - eval_time: 15m
         alertname: HourglassBalanceLow
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "The account of a has 0.01 ether left."
-              description: "Send ether to it: without, the aggregator cannot submit results."
+              description: "Fund the account. Without ether, the aggregator cannot submit results."
 
   - name: a node found evidence, and an hour later it is no news any more
     interval: 1m
@@ -147,7 +147,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: "a has evidence that an operator signed two results for one slot."
-              description: "`GET /evidence` returns it. docs/developers/slashing-and-rewards.md says what you can do with it."
+              description: "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it."
       - {eval_time: 61m, alertname: HourglassEvidenceFound, exp_alerts: []}
 
   - name: a delivery was given up, and an hour later it is no news any more
@@ -162,8 +162,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a gave up the delivery of a result to a consumer contract."
-              description: "`hourglass status EXECUTION` shows the contract's error. `hourglass workflow deliver` tries again."
+              summary: "a abandoned the delivery of a result to a consumer contract."
+              description: "`hourglass status EXECUTION` shows the contract's error. Retry with `hourglass workflow deliver`."
       - {eval_time: 80m, alertname: HourglassDeliveryGivenUp, exp_alerts: []}
 
   - name: another chain gets no results for a while
@@ -178,8 +178,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, chain: "8453"}
             exp_annotations:
-              summary: "Results have been waiting for 18m 0s to take effect on chain 8453."
-              description: "`hourglass status EXECUTION` shows why: the chain's endpoint, its stake table, the account's ether there, or operators that do not sign."
+              summary: "Results have been waiting 18m 0s for delivery to chain 8453."
+              description: "`hourglass status EXECUTION` shows the cause. Check the destination chain's RPC endpoint, its operator table, the aggregator's balance on that chain, and whether operators are signing."
       - {eval_time: 25m, alertname: HourglassOtherChainWaits, exp_alerts: []}
 
   - name: a feed refuses its stream's values for a while
@@ -194,8 +194,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, chain: "8453", state: failing}
             exp_annotations:
-              summary: "1 feeds on chain 8453 do not get their streams' values."
-              description: "`hourglass status EXECUTION` shows why: the feed's error, its gas limit, or the account's ether there."
+              summary: "Updates of 1 stream feeds on chain 8453 are failing."
+              description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
       - {eval_time: 20m, alertname: HourglassFeedStands, exp_alerts: []}
 
   - name: a schedule cannot start what is due, until its owner has paid
@@ -213,7 +213,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, state: failing}
             exp_annotations:
               summary: "2 schedules cannot start an execution that is due."
-              description: "Most often a deposit is used up. `hourglass schedule list` shows which, and `hourglass schedule show` why."
+              description: "The usual cause is an empty deposit. `hourglass schedule list` shows the affected schedules, and `hourglass schedule show` shows the cause."
       - {eval_time: 20m, alertname: HourglassScheduleStands, exp_alerts: []}
 
   - name: a schedule's deposit lasts for two days, until its owner adds to it; another one's lasts for a month
@@ -229,8 +229,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, schedule: "0x01", owner: "0x02"}
             exp_annotations:
-              summary: "The deposit of schedule 0x01 lasts only 2d 0h 0m 0s."
-              description: "After that it starts nothing. Its owner, 0x02, can add ether with `hourglass schedule deposit`."
+              summary: "The deposit of schedule 0x01 runs out in 2d 0h 0m 0s."
+              description: "Without a deposit, the schedule cannot start executions. Its owner, 0x02, can add ether with `hourglass schedule deposit`."
       - {eval_time: 25m, alertname: HourglassScheduleRunsDry, exp_alerts: []}
 
   - name: the bus's certificate expires in two weeks, until somebody renews it
@@ -246,8 +246,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: agent-1}
             exp_annotations:
-              summary: "A certificate of the bus expires in 14d 0h 0m 0s, as agent-1 sees it."
-              description: "After that no node can connect. Whoever runs the bus renews it with `hourglass bus renew`."
+              summary: "agent-1 reports that a TLS certificate of the bus expires in 14d 0h 0m 0s."
+              description: "Nodes cannot connect after the certificate expires. The bus administrator can renew it with `hourglass bus renew`."
       - {eval_time: 25m, alertname: HourglassBusCertificateExpires, exp_alerts: []}
 
   - name: a table goes stale in five hours while phases are being worked; where none are, it is nobody's trouble
@@ -270,7 +270,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1}
             exp_annotations:
               summary: "The operator table of set 0x01/1 goes stale in 5h 0m 0s."
-              description: "After that no phase of this set can start. Ask for a new stake table on this chain."
+              description: "Once the table is stale, no phase of this operator set can start. Request an operator table update on this chain."
 
   - name: a chain that stands still, events that are not followed, a bus that takes nothing, a second signature refused
     interval: 1m
@@ -308,52 +308,50 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: agent-1}
             exp_annotations:
-              summary: "The newest block that agent-1 sees is 10m 0s old."
-              description: "Its endpoint has stopped or lags: use another one, or several."
+              summary: "The head block that agent-1 sees is 10m 0s old."
+              description: "The node's RPC endpoint has stalled or is lagging. Switch to another endpoint, or configure several."
       - eval_time: 15m
         alertname: HourglassEventsLag
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a is 72 blocks behind its endpoint, confirmations not counted."
-              description: "It is still reading old blocks, or the endpoint refuses its requests for events: see its log."
+              summary: "Event processing on a is 72 blocks behind its RPC endpoint, excluding confirmations."
+              description: "The node is still catching up, or the RPC endpoint is rejecting its log requests. Check the node's log."
       - eval_time: 15m
         alertname: HourglassClockWrong
         exp_alerts:
           - exp_labels: {severity: warning, instance: agent-1}
             exp_annotations:
               summary: "The clock of agent-1 is 10m 0s ahead of the bus server's."
-              description: "Set it, and use NTP. If every node says so, set the bus server's. A wrong clock makes blocks
-                look old and certificates expired."
+              description: "Synchronize the node's clock with NTP. If every node reports this alert, fix the bus server's clock instead. With a wrong clock, blocks appear stale and certificates appear expired."
       - eval_time: 1m
         alertname: HourglassBusFull
         exp_alerts:
           - exp_labels: {severity: critical, instance: agent-1, reason: bus_full}
             exp_annotations:
-              summary: "The bus stores nothing that agent-1 sends."
-              description: "Make room on the server's disk, or raise `max_file_store`. Then restart the server: until
-                then it stores nothing."
+              summary: "The message bus is out of storage and rejects messages from agent-1."
+              description: "Free disk space on the NATS server, or raise `max_file_store`. Then restart the server, which stores no messages until it is restarted."
       - eval_time: 15m
         alertname: HourglassBusLags
         exp_alerts:
           - exp_labels: {severity: warning, instance: agent-1, reason: bus_full}
             exp_annotations:
-              summary: "agent-1 loses messages: bus_full."
-              description: "They are sent again. docs/reasons.md says what to do about this reason."
+              summary: "agent-1 is losing messages: bus_full."
+              description: "Lost messages are resent. Look up the reason code in docs/reasons.md for advice."
       - eval_time: 15m
         alertname: HourglassWouldEquivocate
         exp_alerts:
           - exp_labels: {severity: critical, instance: agent-1, reason: would_equivocate}
             exp_annotations:
-              summary: "agent-1 was asked to sign a second result for one slot, and refused."
-              description: "Nothing is lost, but its handler is not deterministic, or somebody else has its key. Find out which before it signs again."
+              summary: "agent-1 refused to sign a second result for the same slot (double-signing)."
+              description: "Slashing protection prevented the signature. Either the handler is not deterministic or someone else has the operator's key. Find out which before the agent signs again."
       - eval_time: 15m
         alertname: HourglassNodeDown
         exp_alerts:
           - exp_labels: {severity: critical, job: hourglass-agents, instance: agent-3}
             exp_annotations:
-              summary: "agent-3 does not answer."
-              description: "Check that its process runs, and read the end of its log."
+              summary: "agent-3 is not responding."
+              description: "Check that the node's process is running, and read the end of its log."
 
   - name: a node that its machine or a visitor stops again and again is reported, and one that was stopped once is not
     interval: 1m
@@ -369,5 +367,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a stops again and again, for up to 1.5s."
-              description: "All its phases wait meanwhile. Give its machine more CPU, and look for programs that request its pages or metrics without a pause."
+              summary: "The event loop of a repeatedly stalls for up to 1.5s."
+              description: "All of the node's phases are delayed during a stall. Give the machine more CPU, and check for clients that poll the node's pages or metrics continuously."

@@ -1,1 +1,1 @@
-"""Page generators for `docs/generate.py`. Each module reads one kind of source and returns the full text of its pages."""
+"""Page generators for `docs/generate.py`. Each module returns the full text of the pages for one topic."""

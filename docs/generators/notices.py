@@ -4,12 +4,19 @@ The error reference uses an entry from this module only if the error's source ha
 """
 
 OPEN_ZEPPELIN = {
-    "AccessControlUnauthorizedAccount(address account, bytes32 neededRole)": "The caller does not have the required role. Ask the contract's admin to grant the role.",
+    "AccessControlUnauthorizedAccount(address account, bytes32 neededRole)": (
+        "The caller does not have the required role. Ask the contract's admin to grant the role."
+    ),
     "AccessControlBadConfirmation()": "Only the holder of a role can renounce it. Call from the holder's account.",
     "EnforcedPause()": "The contract is paused. Wait until a pauser unpauses it.",
     "ExpectedPause()": "The contract is not paused, so it cannot be unpaused.",
-    "ReentrancyGuardReentrantCall()": "The call re-entered the contract during another call. Make the call after the outer call has returned.",
-    "InvalidInitialization()": "The contract is already initialized, or the address is an implementation rather than a proxy.",
+    "ReentrancyGuardReentrantCall()": (
+        "The call re-entered the contract during another call. Make the call after the outer call has "
+        "returned."
+    ),
+    "InvalidInitialization()": (
+        "The contract is already initialized, or the address is an implementation rather than a proxy."
+    ),
     "NotInitializing()": "An initializer function was called outside of initialization.",
     "UUPSUnauthorizedCallContext()": "Upgrades must be called through the proxy. Use the proxy's address.",
     "UUPSUnsupportedProxiableUUID(bytes32 slot)": "The new implementation is not compatible with this UUPS proxy.",
@@ -28,9 +35,14 @@ OPEN_ZEPPELIN = {
     "Create2EmptyBytecode()": "The bytecode to deploy is empty. The Hourglass contracts never revert with this error.",
     "CloneArgumentsTooLong()": "The clone's immutable arguments exceed the contract size limit. Use a shorter payload.",
     "FailedCall()": "An inner call reverted without a reason.",
-    "SafeERC20FailedOperation(address token)": "The token transfer failed. Approve the vault to spend the fee, and check the account's token balance.",
+    "SafeERC20FailedOperation(address token)": (
+        "The token transfer failed. Approve the vault to spend the fee, and check the account's token "
+        "balance."
+    ),
     "OwnableInvalidOwner(address owner)": "The zero address cannot be the owner. Pass a non-zero address.",
-    "OwnableUnauthorizedAccount(address account)": "Only the owner can call this function. Call from the owner's account.",
+    "OwnableUnauthorizedAccount(address account)": (
+        "Only the owner can call this function. Call from the owner's account."
+    ),
     "InvalidShortString()": "A value is not a valid `ShortString` encoding.",
     "StringTooLong(string str)": "The string is longer than the 31 bytes that fit in a `ShortString`.",
 }
@@ -57,7 +69,9 @@ VERIFIER = {
         "verification needs."
     ),
     "InvalidIndex": "The Merkle proof is for a different leaf index. Build the proof for the operator's index.",
-    "InvalidOperatorIndex": "A non-signer's index is outside the operator table. Build the certificate from the pinned table.",
+    "InvalidOperatorIndex": (
+        "A non-signer's index is outside the operator table. Build the certificate from the pinned table."
+    ),
     "InvalidProofLength": (
         "The Merkle proof is too long, or its length is not a multiple of 32 bytes. Build the proof from the "
         "pinned operator table."
@@ -67,7 +81,9 @@ VERIFIER = {
         "remove duplicates."
     ),
     "OnlyTableUpdater": "Only the table updater contract can install operator tables.",
-    "ReferenceTimestampDoesNotExist": "No operator table has this reference timestamp. Build the certificate from the pinned table.",
+    "ReferenceTimestampDoesNotExist": (
+        "No operator table has this reference timestamp. Build the certificate from the pinned table."
+    ),
     "RootDisabled": "The operator table's root has been disabled. Wait for a new table and another attempt.",
     "TableUpdateStale": "A newer operator table is already installed.",
     "VerificationFailed": (
@@ -137,6 +153,8 @@ LOCAL_TABLE = {
     "OperatorNotRegistered": "The operator is not in the operator set. Register the operator first.",
     "OperatorSetNotConfigured": "The operator set does not exist. Configure it first.",
     "TooManyOperators": "The operator set already has the maximum number of operators.",
-    "WeightColumnsMismatch": "All operators in a set must have the same number of stake weights. Pass `expected` weights.",
+    "WeightColumnsMismatch": (
+        "All operators in a set must have the same number of stake weights. Pass `expected` weights."
+    ),
     "ZeroAddress": "A required address is the zero address. Pass a non-zero address.",
 }

@@ -102,7 +102,7 @@ class Histogram:
 
 
 def reasons_counted(metric: Metric, counts: Mapping[Reason, int]) -> Family:
-    """Build a metric family with a sample for every reason code. Zeros make a first occurrence visible as an increase."""
+    """Build a metric family with a sample for every reason code. Zeros let a first occurrence show as an increase."""
     return metric.counted({(reason.code,): counts.get(reason, 0) for reason in Reason})
 
 
@@ -186,7 +186,7 @@ class Exposition:
         return text_of(await self.families(await self.readiness.failures()))
 
     async def families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
-        """Collect the current metrics. `failures` is the result of the readiness checks, which also refresh chain data."""
+        """Collect the current metrics. `failures` comes from the readiness checks, which also refresh chain data."""
         if failures.get("bus") is None:
             await self.surroundings.look_at_certificate()
         checks: dict[tuple[str, ...], float] = {

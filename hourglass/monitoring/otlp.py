@@ -189,5 +189,5 @@ def _attribute(name: str, value: object) -> KeyValue:
 
 
 def headers_of(config: TracingConfig) -> dict[str, str]:
-    """Read the collector's HTTP headers. Raises `ConfigError(KEY_UNUSABLE)`, which names the file but not its contents."""
+    """Read the collector's HTTP headers. Raises `ConfigError(KEY_UNUSABLE)` without revealing their values."""
     return read_headers(config.headers_file, None)

@@ -49,7 +49,7 @@ log.addFilter(_is_ours)
 
 
 def refuse_websites(handler: RequestHandler) -> RequestHandler:
-    """Protect a handler that needs no token against DNS rebinding, by rejecting local requests for a public host name."""
+    """Protect an unauthenticated handler against DNS rebinding by rejecting local requests for a public host name."""
 
     @wraps(handler)
     async def answer(request: web.Request) -> web.StreamResponse:
@@ -130,7 +130,7 @@ async def _redacting(request: web.Request, handler: RequestHandler) -> web.Strea
 
 
 def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
-    """Accept a connection, closing the oldest ones if there are too many. Health probes are brief, so they get through."""
+    """Accept a connection, closing the oldest ones if there are too many. Health probes thus always get through."""
     server = runner.server
     if server is None:  # the server is shutting down
         return asyncio.Protocol()

@@ -40,7 +40,7 @@ class SpanContext:
 
     @classmethod
     def of_peer(cls, traceparent: str | None, execution: ExecutionId) -> "SpanContext | None":
-        """Parse a peer's `traceparent`. Return None if it is missing, invalid or belongs to another execution's trace."""
+        """Parse a peer's `traceparent`. Return None if it is missing, invalid or belongs to another trace."""
         parsed = TRACEPARENT.fullmatch(traceparent or "")
         if parsed is None:
             return None
@@ -115,7 +115,7 @@ NOBODY: Tracer = _Nobody()
 
 @contextmanager
 def step(tracer: Tracer, span: Span | None) -> Iterator[None]:
-    """Report `span` when the block exits, with the reason code of any `HourglassError`. Does nothing if `span` is None."""
+    """Report `span` when the block exits, with the reason code of any `HourglassError`. `span` may be None."""
     try:
         yield
     except HourglassError as error:

@@ -42,7 +42,7 @@ class RecordedAttempt:
 
     @property
     def status(self) -> PhaseStatus:
-        """The phase status after the attempt's last event. It stays ACTIVE if the execution ended during the attempt."""
+        """The phase status after the attempt's last event. It stays ACTIVE if the execution ended first."""
         return self.events.execution.phase(self.terms.slot.phase_index).status
 
     @property
@@ -149,7 +149,7 @@ class DecidedSlot:
 
 
 def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
-    """Return the attempt's recorded certified ticks, then the phase's own result. Empty if the attempt has no result."""
+    """Return the attempt's recorded certified ticks, then the phase's own result. Empty if there is no result."""
     completed, terms = attempt.completed, attempt.terms
     if completed is None:
         return ()

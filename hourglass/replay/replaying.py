@@ -177,7 +177,7 @@ def _signatures(found: _Signatures) -> ReplayFinding:
     operators = ", ".join(sorted({str(operator) for operator in found.invalid}))
     return gap(
         "signatures",
-        f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name these operators: {operators}",
+        f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name: {operators}",
     )
 
 
@@ -185,7 +185,7 @@ def _signatures(found: _Signatures) -> ReplayFinding:
 
 
 async def _values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFinding]:
-    """Recompute the values of a phase with observations. Other phases need the author's handlers, so they are skipped."""
+    """Recompute the values of a phase with observations. Other phases need the author's handlers and are skipped."""
     if not attempt.terms.plan.observes:
         return []
     found = [await _value(decided, attempt, tools) for decided in decided_slots(attempt)]

@@ -405,7 +405,7 @@ MUTANTS = (
         "spoilers of reports are trusted again",
         "one operator with bad signatures holds up all results for other chains",
         "hourglass/extensions/delivery/jobs/report_signatures.py",
-        "        asked.spoilers.update(made.operators)\n",
+        "        collection.spoilers.update(certified.operators)\n",
         "",
     ),
     Mutant(

@@ -236,7 +236,7 @@ async def families(port: int | None) -> list[Metric]:
 async def test_who_is_not_there_is_not_well() -> None:
     code, said = await probe(1)
     assert code == 1
-    assert "does not answer" in said
+    assert "is not responding" in said
 
 
 async def test_an_agent_told_to_stop_takes_nothing_new_and_signs_and_publishes_what_it_has_begun(

@@ -90,7 +90,7 @@ async def test_a_timed_out_attempt_replays_as_one_without_a_quorum_and_the_next_
         await network.ended(execution)
         first, second = await replayed(network, execution)
     assert (first.attempt.status, second.attempt.status) == (PhaseStatus.TIMED_OUT, PhaseStatus.COMPLETED)
-    assert found(first, "decision").detail.startswith("no result has its quorum")
+    assert found(first, "decision").detail.startswith("no result reached a quorum")
     assert set(verdicts(first).values()) == set(verdicts(second).values()) == {ReplayVerdict.EXACT}
 
 
@@ -116,8 +116,8 @@ async def test_where_the_bus_was_wiped_the_chain_s_part_replays_and_the_gap_is_n
             "bus": ReplayVerdict.GAP,
             "certificate": ReplayVerdict.GAP,
         }
-        assert "forgets when it is wiped" in found(one, "bus").detail
-        assert found(one, "certificate").detail.startswith("it holds; ")
+        assert "loses them if it is wiped" in found(one, "bus").detail
+        assert found(one, "certificate").detail.startswith("the certificate is valid, but ")
 
 
 async def test_an_author_s_own_reducer_replays_with_its_code_and_a_trigger_s_data_is_among_the_inputs() -> (
@@ -189,7 +189,7 @@ async def test_new_code_whose_long_result_differs_at_its_end_is_told_where() -> 
     new = written("b")
     (again,) = await rerun(recording, new, running(new, recording))
     assert again.verdict is ReplayVerdict.DIFFERS
-    assert again.now.endswith("another from byte 500 on")
+    assert again.now.endswith("differs from byte 500 on")
 
 
 async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_block() -> None:
@@ -219,7 +219,7 @@ async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_b
         assert [one.verdict for one in again] == [ReplayVerdict.EXACT, ReplayVerdict.EXACT], again
         offline = await rerun(recording, workflow, running(workflow, recording))
     assert [one.verdict for one in offline] == [ReplayVerdict.GAP, ReplayVerdict.GAP]
-    assert "could not be read again" in offline[0].now
+    assert "could not be repeated" in offline[0].now
     assert "--network" in offline[0].now
 
 

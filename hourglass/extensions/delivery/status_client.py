@@ -13,7 +13,7 @@ SIGNING_S = 70.0
 
 
 def ask_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """Fetch an execution's delivery records from an aggregator. Return an empty list if the aggregator is unreachable."""
+    """Fetch an execution's delivery records from an aggregator. Return an empty list if it is unreachable."""
     return ask_records("deliveries", url, execution_id, token) or []
 
 

@@ -185,6 +185,6 @@ def creation(chain: EvmChain) -> bytes:
 
 @cache
 def released_contract() -> Contract:
-    """Load the first version of `ExecutionCover`, which stays supported because deployed contracts cannot be upgraded."""
+    """Load the first version of `ExecutionCover`, which stays supported because it cannot be upgraded."""
     folder = resources.files("hourglass.extensions.insurance")
     return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))

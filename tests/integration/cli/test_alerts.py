@@ -52,5 +52,5 @@ def test_settings_that_name_nobody_or_no_alert_are_told_apart(tmp_path: Path) ->
     assert "unknown alert HourglassBalanceLo" in said
     wrong = {"url": "https://somebody:a-secret@alerts.example.org"}
     said = commands.refusal(commands.run(*ask, settings(tmp_path, alerts=wrong), cwd=tmp_path))
-    assert "into token_file" in said
+    assert "in token_file" in said
     assert "a-secret" not in said

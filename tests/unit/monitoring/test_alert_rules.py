@@ -103,7 +103,7 @@ def test_memory_of_rises_does_not_grow_with_time() -> None:
 
 
 def test_no_rule_looks_further_back_than_is_remembered() -> None:
-    with pytest.raises(ValueError, match="only kept for"):
+    with pytest.raises(ValueError, match="retained for only"):
         Increase(MetricSeries("refused_total"), KEPT_S + 1)
 
 
@@ -115,5 +115,5 @@ def test_an_alert_says_why_where_that_is_known() -> None:
         numbers.update([family(series, now)], now)
         group.look(numbers, lambda label, _: HourglassError(Reason.BUS_FULL) if label == "reason" else None)
     ((_, annotations),) = fired(group)
-    assert annotations["summary"] == "0xaa loses messages: bus_full."
+    assert annotations["summary"] == "0xaa is losing messages: bus_full."
     assert annotations["reason"] == f"bus_full: {Reason.BUS_FULL.summary} → {Reason.BUS_FULL.advice}"

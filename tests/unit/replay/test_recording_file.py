@@ -59,13 +59,13 @@ def repacked(**changes: Any) -> bytes:
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"", "not msgpack"),
-        (b"\x80", "no recording"),
-        (DATA[:-1], "not msgpack"),
-        (repacked(v=2), "version is 2"),
+        (b"", "not valid msgpack"),
+        (b"\x80", "not a recording"),
+        (DATA[:-1], "not valid msgpack"),
+        (repacked(v=2), "format version 2"),
         (repacked(h=bytes(32)), "content hashes to 0x"),
         (repacked(z=b"no zlib"), "damaged"),
-        (repacked(z=msgpack.unpackb(DATA)["z"][:-8]), "cut off"),
+        (repacked(z=msgpack.unpackb(DATA)["z"][:-8]), "truncated"),
         (repacked(z=None), "lacks its content"),
     ],
     ids=lambda given: given if isinstance(given, str) else "",
@@ -117,9 +117,9 @@ def test_another_result_is_neither_what_the_proposal_gives_nor_what_the_certific
         return replace(one, event=replace(event, result=(499_807).to_bytes(32, "big")))
 
     found = {one.what: one.detail for one in differences(with_events(change))}
-    assert found["value"] == "what was proposed gives 499806, a quorum signed 499807"
-    assert found["decision"].endswith("the contract took 499807")
-    assert found["certificate"].startswith("it is about 0x")
+    assert found["value"] == "the proposal reduces to 499806, but a quorum signed 499807"
+    assert found["decision"].endswith("the contract accepted 499807")
+    assert found["certificate"].startswith("the certificate signs 0x")
 
 
 def test_another_observation_in_a_proposal_is_refused_as_operators_refuse_it() -> None:
@@ -165,7 +165,7 @@ def test_where_only_a_proposal_is_recorded_that_nobody_can_have_taken_the_other_
 def test_whose_turn_it_was_cannot_be_told_once_the_contract_lists_other_aggregators() -> None:
     (found,) = differences(replace(RECORDING, aggregators=(AGGREGATORS[0].address,)))
     assert (found.what, found.verdict) == ("value", ReplayVerdict.GAP)
-    assert "the list may have changed" in found.detail
+    assert "the allowlist may have changed" in found.detail
 
 
 def test_an_attestation_that_its_operator_has_not_signed_is_named() -> None:

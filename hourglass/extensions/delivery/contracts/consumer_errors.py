@@ -39,7 +39,7 @@ LEADS_TO = {
 PANICS = {
     0x01: "an assertion failed",
     0x11: "a number overflowed",
-    0x12: "arithmetic overflow or underflow",
+    0x12: "a division by zero",
     0x21: "an invalid enum value",
     0x31: "pop on an empty array",
     0x32: "an index out of bounds",

@@ -121,7 +121,7 @@ class ReportedDeliveries:
         terms = await self.remote.terms()
         if (terms.home_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
             trusted_source = f"{terms.reports} of chain {terms.home_chain}"
-            detail = f"{self.remote.address} on chain {self.remote.chain_id} accepts reports only from {trusted_source}."
+            detail = f"{self.remote.address} on chain {self.remote.chain_id} only trusts {trusted_source}."
             raise ChainError(Reason.CONTRACT_MISSING, detail)
         timestamp = await self.remote.newest_table()
         try:
@@ -129,7 +129,9 @@ class ReportedDeliveries:
         except ChainError as error:
             if error.reason is Reason.TABLE_UNAVAILABLE:
                 source_chain, destination_chain = self.chain.chain_id, self.remote.chain_id
-                summary = f"Chain {source_chain} does not have the operator table that chain {destination_chain} verifies against."
+                summary = (
+                    f"Chain {source_chain} lacks the operator table that chain {destination_chain} uses."
+                )
                 error.detail = f"{summary} {error.detail}"
             raise
         try:
@@ -220,7 +222,7 @@ class ReportWork(DeliveryWork):
         super().on_block(head)
 
     def ready_at(self, delivery: OwedResult) -> float:
-        """Start the leader rotation only after the result has the confirmations that the workflow's creator requires."""
+        """Start the leader rotation once the result has the confirmations that the workflow's creator requires."""
         consumer = self.owed.consumer_of(*delivery.place)
         confirmations = 0 if consumer is None else consumer.confirmations or 0
         final = self._finalized if confirmations == UNTIL_FINALIZED else self._newest - confirmations

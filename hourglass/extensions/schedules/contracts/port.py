@@ -143,7 +143,7 @@ class EventSchedule:
     workflow: str
     emitter: Address
     topics: tuple[bytes | None, ...]
-    """None matches any topic."""
+    """The topic filter. An entry of None matches any topic."""
     since: BlockNumber
     """Events in blocks before this block do not trigger the schedule."""
     at_least: int | None = 0

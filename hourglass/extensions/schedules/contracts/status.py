@@ -110,14 +110,17 @@ def _standing(
         resumed = f"`hourglass schedule resume {schedule.schedule}` resumes it."
         return ScheduleStatus(f"{name} is paused and will not start executions.", Reason.NOT_DUE, resumed)
     if not is_active(schedule):
-        left = f"`hourglass schedule delete {schedule.schedule}` returns the rest of its deposit: {ether(schedule.balance_wei)}."
+        left = (
+            f"`hourglass schedule delete {schedule.schedule}` returns the rest of its deposit: "
+            f"{ether(schedule.balance_wei)}."
+        )
         ended = f"{name} has ended and will not start any more executions."
         return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
     if refusal:
         found = explained(refusal, schedule)
-        problem = "starts nothing" if due is None else f"has not started {due}"
+        problem = "cannot start executions" if due is None else f"has not started {due}"
         return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
     if schedule.balance_wei == 0:
         return ScheduleStatus(
@@ -161,7 +164,8 @@ def _left_out(schedule: Overview, waiting_sentence: str, before: LeftOut) -> Sch
     if run.execution_id is not None:
         execution = f"0x{run.execution_id.hex()}"
         return ScheduleStatus(
-            f"{waiting_sentence}; the occurrence of {time(run.at)} was skipped because execution {execution} was still running.",
+            f"{waiting_sentence}; the occurrence of {time(run.at)} was skipped because execution {execution} "
+            "was still running.",
             Reason.NOT_DUE,
             f'`hourglass why {execution}` explains the delay. Set `overlap` to "wait" or "start" to avoid skipping '
             "occurrences.",
@@ -232,7 +236,7 @@ def explained(refusal: str, schedule: Overview) -> ScheduleStatus:
 
 
 def time(at: int) -> str:
-    """Format a Unix timestamp in UTC. Handles years after 9999, because anyone can create a schedule for such a date."""
+    """Format a Unix timestamp in UTC. Handles years after 9999, because anyone can schedule such a date."""
     if at > LAST_S:
         return "after the year 9999"
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"

@@ -1,4 +1,4 @@
-"""Polls for the trigger events of event schedules. Each schedule has its own task, so a flood delays no other schedule."""
+"""Polls for schedules' trigger events. Each schedule has its own task, so a flood delays no other schedule."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable

@@ -223,7 +223,7 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         await anvil.increase_time(3_600)
         assert "about to start" in await said()
         await anvil.increase_time(600)
-        assert "no aggregator does" in await said()
+        assert "no aggregator has sent" in await said()
         ready = await schedules.prepare(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)
@@ -235,12 +235,12 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         )
         await sender.send(schedules.owners_call(made, "setLimits", (1, LIMITS.max_gas_price_wei, 5)))
         await anvil.increase_time(2 * 86_400)
-        assert "it may spend" in await said()
+        assert "its daily limit is" in await said()
         await sender.send(schedules.owners_call(made, "setLimits", LIMITS.as_tuple()))
         ready = await schedules.prepare(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)
-        assert "was missed: it may spend" in await said(), "as the contract would have answered then"
+        assert "were missed: its daily limit is" in await said(), "as the contract would have answered then"
 
         left = await schedules.chain.balance(made)
         await sender.send(schedules.owners_call(made, "withdraw", left - 10**15))

@@ -23,7 +23,7 @@ def failed(reason: bytes) -> bytes:
 @pytest.mark.parametrize(
     ("data", "text"),
     [
-        (b"", "it reverted without a reason, or ran out of gas"),
+        (b"", "the call reverted without a reason, or ran out of gas"),
         (ERROR + encode(["string"], ["not\ntoday"]), "not today"),
         (PANIC + encode(["uint256"], [0x11]), "Panic(0x11): a number overflowed"),
         (PANIC + encode(["uint256"], [0x99]), "Panic(0x99): see the Solidity documentation"),

@@ -367,7 +367,7 @@ def test_a_stake_table_that_is_there_and_not_here_is_named_and_awaited() -> None
         home.complete(1)
         await asyncio.sleep(1_800)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
-        assert f"Chain {samples.CHAIN_ID} lacks the stake table by which chain 8453 judges" in told["error"]
+        assert f"Chain {samples.CHAIN_ID} lacks the operator table that chain 8453 uses" in told["error"]
         home.lacks_table = False
         await asyncio.sleep(300)
 
@@ -413,7 +413,7 @@ def test_a_contract_that_believes_somebody_else_gets_nothing() -> None:
         home.complete(1)
         await asyncio.sleep(20)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
-        assert f"takes the word of {FEED}" in told["error"]
+        assert f"only trusts {FEED}" in told["error"]
 
     assert not play(story).asked
 

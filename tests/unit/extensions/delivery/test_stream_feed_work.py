@@ -144,7 +144,7 @@ def test_a_creator_whom_the_settings_do_not_name_costs_no_gas() -> None:
 @pytest.mark.parametrize(
     ("changes", "state", "words"),
     [
-        ({"payload": b"BTC"}, "declined", "another payload"),
+        ({"payload": b"BTC"}, "declined", "a different payload"),
         ({"has_feed": False}, "failing", "has no StreamFeed at"),
         ({"gas": 500_001}, "failing", "`gas_limit` is 500,000"),
         (

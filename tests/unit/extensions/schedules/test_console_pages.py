@@ -23,7 +23,7 @@ RUN = ExecutionState(ExecutionId(b"\7" * 32), WorkflowId(bytes(32)), WHICH, b"",
 def test_a_schedule_s_page_says_why_it_starts_nothing() -> None:
     refusal, due = f"DepositTooSmall({ETHER}, 5)", PossibleStart(NOW - 600)
     view = schedule_page(Scheduled(HOURLY, refusal, due), [RUN], NOW)
-    assert (view.state, view.standing) == ("needs a look", standing(HOURLY, NOW, due, refusal))
+    assert (view.state, view.standing) == ("needs attention", standing(HOURLY, NOW, due, refusal))
     page = rendered(TEMPLATES / "schedule.html", view=view, **FRAME)
     assert "a start costs 1 ETH" in page
     assert f"/console/executions/0x{RUN.execution_id.hex()}" in page

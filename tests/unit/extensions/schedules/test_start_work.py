@@ -316,7 +316,7 @@ def test_a_stranger_s_schedule_that_pays_later_owes_for_a_few_starts_at_most() -
     (shown,) = contract.shown
     assert shown.error == f"StartsUnpaid({MOST_UNPAID})"
     (told,) = [entry for entry in logs if "has to pay" in entry["event"]]
-    assert "Create it again" in told["advice"]
+    assert "Create the schedule again" in told["advice"]
 
 
 def test_it_goes_on_as_it_pays_and_a_creator_s_own_is_served_as_before() -> None:
