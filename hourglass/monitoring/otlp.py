@@ -152,8 +152,10 @@ class OtlpTracer:
         shared = {id(span.attributes): span.attributes for span in spans}
         attributes = {key: _attributes(each) for key, each in shared.items()}
         otlp_spans = [_otlp(span, attributes[id(span.attributes)], clock) for span in spans]
-        of_node = ResourceSpans(resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=otlp_spans)])
-        return ExportTraceServiceRequest(resource_spans=[of_node]).SerializeToString()
+        resource_spans = ResourceSpans(
+            resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=otlp_spans)]
+        )
+        return ExportTraceServiceRequest(resource_spans=[resource_spans]).SerializeToString()
 
 
 def _otlp(span: Span, attributes: list[KeyValue], clock: float) -> OtlpSpan:

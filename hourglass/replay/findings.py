@@ -34,19 +34,19 @@ class ReplayedAttempt:
     findings: tuple[ReplayFinding, ...]
 
 
-def exact(what: str, detail: str) -> ReplayFinding:
+def exact(subject: str, detail: str) -> ReplayFinding:
     """Create a finding for a recomputed value that matches the recording."""
-    return ReplayFinding(what, ReplayVerdict.EXACT, detail)
+    return ReplayFinding(subject, ReplayVerdict.EXACT, detail)
 
 
-def differs(what: str, detail: str) -> ReplayFinding:
+def differs(subject: str, detail: str) -> ReplayFinding:
     """Create a finding for a recomputed value that differs from the recording."""
-    return ReplayFinding(what, ReplayVerdict.DIFFERS, detail)
+    return ReplayFinding(subject, ReplayVerdict.DIFFERS, detail)
 
 
-def gap(what: str, detail: str) -> ReplayFinding:
+def gap(subject: str, detail: str) -> ReplayFinding:
     """Create a finding for a check that the recording has too little data for."""
-    return ReplayFinding(what, ReplayVerdict.GAP, detail)
+    return ReplayFinding(subject, ReplayVerdict.GAP, detail)
 
 
 def shown(value: bytes) -> str:

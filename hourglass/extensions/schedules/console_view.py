@@ -26,9 +26,9 @@ SHOWN_RUNS = 12
 class SchedulePage:
     """The data that the console displays for one schedule."""
 
-    stands: Overview
+    overview: Overview
     state: str
-    standing: ScheduleStatus
+    status: ScheduleStatus
     """The status sentence and advice, as printed by `hourglass why`."""
     runs: tuple[tuple[str, ShownState], ...]
     """The ID and display state of the schedule's latest executions, oldest first."""
@@ -36,12 +36,12 @@ class SchedulePage:
     @property
     def deposit(self) -> str:
         """The formatted balance."""
-        return ether(self.stands.balance_wei)
+        return ether(self.overview.balance_wei)
 
     @property
     def daily_limit(self) -> str:
         """The formatted daily spending limit, or an empty string if it is unknown."""
-        return "" if self.stands.limits is None else ether(self.stands.limits.per_day_wei)
+        return "" if self.overview.limits is None else ether(self.overview.limits.per_day_wei)
 
 
 def schedule_page(

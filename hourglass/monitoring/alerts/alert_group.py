@@ -153,11 +153,11 @@ FORMS: Mapping[str | None, Callable[[float], str]] = {
 def filled(text: str, labels: Mapping[str, str], value: float) -> str:
     """Substitute the labels and the value into a Prometheus-style alert template."""
 
-    def said(placeholder: re.Match[str]) -> str:
+    def substitute(placeholder: re.Match[str]) -> str:
         name = placeholder["label"]
         return FORMS[placeholder["form"]](value) if name is None else labels.get(name, "")
 
-    return PLACE.sub(said, text)
+    return PLACE.sub(substitute, text)
 
 
 VERSION = "4"

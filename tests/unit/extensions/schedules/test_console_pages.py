@@ -23,7 +23,7 @@ RUN = ExecutionState(ExecutionId(b"\7" * 32), WorkflowId(bytes(32)), WHICH, b"",
 def test_a_schedule_s_page_says_why_it_starts_nothing() -> None:
     refusal, due = f"DepositTooSmall({ETHER}, 5)", PossibleStart(NOW - 600)
     view = schedule_page(Scheduled(HOURLY, refusal, due), [RUN], NOW)
-    assert (view.state, view.standing) == ("needs attention", standing(HOURLY, NOW, due, refusal))
+    assert (view.state, view.status) == ("needs attention", standing(HOURLY, NOW, due, refusal))
     page = rendered(TEMPLATES / "schedule.html", view=view, **FRAME)
     assert "a start costs 1 ETH" in page
     assert f"/console/executions/0x{RUN.execution_id.hex()}" in page
@@ -49,7 +49,7 @@ def test_the_list_has_those_for_results_by_their_names() -> None:
 
 def test_a_schedule_for_a_year_that_python_does_not_know_spoils_no_page() -> None:
     view = schedule_page(Scheduled(replace(HOURLY, next_at=2**40 - 2), ""), [], NOW)
-    assert "after the year 9999" in view.standing.sentence
+    assert "after the year 9999" in view.status.sentence
     for page in (
         rendered(TEMPLATES / "schedule.html", view=view, **FRAME),
         rendered(TEMPLATES / "schedules.html", rows=[view], **FRAME),
