@@ -63,7 +63,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Operator {{ $labels.operator }} sends so much that {{ $labels.instance }} ignores it for a while."
-          description: "The other operators' answers go on. Have this one look for a loop or a stolen key. docs/operators/secure-the-bus.md#one-member-sends-too-much says how to keep it off the bus."
+          description: "The other operators' answers go on. Have this one look for a loop or a stolen key. docs/operators/secure-the-bus.md#flood-protection says how to keep it off the bus."
 
       - alert: HourglassTableGoingStale
         expr: >-
@@ -89,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} pays for no more free executions of strangers today."
-          description: "Everybody else's go on. docs/operators/run-an-aggregator.md#what-strangers-can-cost says whom this affects, and what to do."
+          description: "Everybody else's go on. docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions says whom this affects, and what to do."
 
       - alert: HourglassDeliveryGivenUp
         expr: >-

@@ -84,7 +84,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, call: submit_phase_result, outcome: strangers_capped}
             exp_annotations:
               summary: "a has reached its daily spending limit for unsponsored (third-party) executions."
-              description: "Sponsored and paid executions continue. For who is affected and what to do, see docs/operators/run-an-aggregator.md#what-strangers-can-cost."
+              description: "Sponsored and paid executions continue. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
 
   - name: one operator of two is silent, a phase has no quorum, an account runs dry
     interval: 1m
@@ -119,7 +119,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator: "0xbb"}
             exp_annotations:
               summary: "a is temporarily ignoring operator 0xbb, which sends too many messages."
-              description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#one-member-sends-too-much."
+              description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection."
       - eval_time: 15m
         alertname: HourglassPhaseAtRisk
         exp_alerts:

@@ -25,7 +25,7 @@ APART_S = 60
 """The tolerated skew between the local clock and chain time, which may be a few blocks behind."""
 BRING_BACK = (
     "If you still have the latest journal, restore it together with its high-water mark file. Otherwise start a "
-    "new journal as described in docs/operators/on-call.md#after-a-lost-disk."
+    "new journal as described in docs/operators/on-call.md#recover-from-disk-loss."
 )
 
 

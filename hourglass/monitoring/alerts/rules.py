@@ -122,7 +122,7 @@ RULES = (
         "{{ $labels.instance }} is temporarily ignoring operator {{ $labels.operator }}, which sends too many "
         "messages.",
         "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen "
-        "key. To block the operator from the bus, see docs/operators/secure-the-bus.md#one-member-sends-too-much.",
+        "key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection.",
     ),
     Rule(
         "HourglassTableGoingStale",
@@ -156,7 +156,7 @@ RULES = (
         AlertSeverity.WARNING,
         "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions.",
         "Sponsored and paid executions continue. For who is affected and what to do, see "
-        "docs/operators/run-an-aggregator.md#what-strangers-can-cost.",
+        "docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions.",
     ),
     Rule(
         "HourglassDeliveryGivenUp",

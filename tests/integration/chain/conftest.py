@@ -1,4 +1,4 @@
-"""Chains to try things on."""
+"""Runs each test that takes `world` on the in-memory chain and on anvil."""
 
 from collections.abc import AsyncIterator
 
