@@ -1,5 +1,5 @@
-"""The test kit: a whole network as local processes, or in one process on virtual time.
+"""Test kit that runs a complete network, either as local processes or inside a single process.
 
-For AVS developers' tests, for `hourglass dev`, and for this project's own tests. Production code never imports it. Only
-this package uses the in-memory versions of bus and chain.
+The kit serves AVS developers' tests, `hourglass dev` and this project's own tests. Production code never imports the
+kit. The in-memory fakes of the bus and the chain are in `hourglass.testing.fakes`.
 """

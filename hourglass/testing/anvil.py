@@ -1,6 +1,6 @@
-"""Runs Foundry's anvil, a local chain on loopback. It writes no file unless asked to.
+"""Runs Foundry's anvil as a local chain on the loopback interface.
 
-Where there is none, npm installs it into the user's cache folder, once, pinned by hash.
+If anvil is not installed, npm installs a hash-pinned build into the user's cache folder on first use.
 """
 
 import asyncio
@@ -50,11 +50,11 @@ class Anvil(DevelopmentChain):
         genesis_timestamp: int | None = None,
         ipc: Path | None = None,
     ) -> AsyncIterator["Anvil"]:
-        """Start anvil on this or any free port, and end it on leaving.
+        """Start anvil on the given port, or on any free port, and stop anvil when the context exits.
 
-        A block is mined at once for each transaction; with `block_time` (seconds) also without any. HTTP and WebSocket
-        share one port; `ipc` adds a socket at this path. Raises ConfigError with anvil's last output if it does not
-        start.
+        Each transaction is mined immediately. `block_time` additionally mines a block at that interval in seconds. HTTP
+        and WebSocket share one port, and `ipc` adds a Unix socket at the given path. Raises ConfigError with anvil's
+        last output if anvil does not start.
         """
         arguments = [await asyncio.to_thread(find_anvil), "--host", "127.0.0.1", "--chain-id", str(chain_id)]
         if block_time is not None:
@@ -68,20 +68,20 @@ class Anvil(DevelopmentChain):
             stack.push_async_callback(process.end)
             rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", ANSWER_S))
             anvil = cls(rpc.url, chain_id, process.accounts, rpc, process)
-            # Nobody reads what it prints of each request.
+            # Disable per-request logging, since the output is discarded.
             await anvil.request("anvil_setLoggingEnabled", False)
-            # Another process may use the port by then.
+            # `up` may have replaced the process by the time the context exits.
             stack.push_async_callback(lambda: anvil._process.end())
             yield anvil
 
     @property
     def pid(self) -> int:
-        """Its process id."""
+        """The process ID of anvil."""
         return self._process.handle.pid
 
     async def down(self, state: Path) -> None:
-        """Mine a block, and end the process. The file keeps the chain's state for `up`."""
-        # A transaction mined while anvil writes would be in the state, but in no block.
+        """Mine a block, save the chain state to a file and stop anvil. `up` restarts anvil from that file."""
+        # A transaction mined during the dump would appear in the state but in no block.
         await self.request("evm_setIntervalMining", 0)
         await self.mine()
         dumped = bytes.fromhex((await self.request("anvil_dumpState"))[2:])
@@ -89,7 +89,7 @@ class Anvil(DevelopmentChain):
         await self._process.end()
 
     async def up(self, state: Path) -> None:
-        """Start again with the state in this file. Its blocks can't be replaced any more.
+        """Restart anvil from a saved state file. The restored blocks can no longer be reorged.
 
         Raises ConfigError if anvil does not start.
         """
@@ -101,7 +101,7 @@ class Anvil(DevelopmentChain):
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """One run of the process."""
+    """A running anvil subprocess."""
 
     arguments: tuple[str, ...]
     handle: asyncio.subprocess.Process
@@ -133,7 +133,7 @@ class _Process:
 
 
 async def _until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Account, ...]]:
-    """The host, port and accounts that anvil prints at its start."""
+    """Parse anvil's startup output and return its listen address and development accounts."""
     lines: list[str] = []
     secrets: list[bytes] = []
     with suppress(TimeoutError):
@@ -150,16 +150,17 @@ async def _until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Acc
 
 
 async def _drain(output: asyncio.StreamReader) -> None:
-    """Drop anvil's log, since a full pipe would stop it."""
+    """Discard anvil's output, since a full pipe would block the process."""
     while await output.read(2**16):
         pass
 
 
 def find_anvil() -> str:
-    """Find anvil: HOURGLASS_ANVIL, npm's in a folder above this one or the package's, on PATH, or in the user's cache.
+    """Return the path of the anvil binary, installing it into the user's cache if necessary.
 
-    Otherwise installs it into the cache, which takes some seconds. Raises ConfigError with instructions, also for
-    another user's in a folder above.
+    The search order is HOURGLASS_ANVIL, a `node_modules` folder at or above the working directory or this package,
+    PATH, and the cache. Raises ConfigError if installation fails, or if the `node_modules` copy belongs to another
+    user.
     """
     named = os.environ.get("HOURGLASS_ANVIL")
     return named or next(_from_npm(), None) or shutil.which("anvil") or cached_anvil()
@@ -186,19 +187,19 @@ INTEGRITY = {
     "@foundry-rs/anvil-linux-arm64": "sha512-"
     "ykHJmFOGdBR8+9smOKBm9ZZDCCCkLQctiHOAddLvmYx9mPeBDMfq6jP51hKYsO5MG8ClPLSlWe+JpiXPjoXgBQ==",
 }
-"""npm's hashes of this version, as in package-lock.json."""
+"""The npm integrity hashes of the pinned anvil version, as in package-lock.json."""
 MACHINES = {"x86_64": "amd64", "aarch64": "arm64"}
-"""Go's names for Python's machine names."""
+"""Maps `platform.machine()` values to the architecture names in anvil's npm packages."""
 NPM_CI = ("ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund")
 LAST_WORDS = 1_000
-"""How many characters of npm's errors are shown."""
+"""The number of trailing characters of npm's error output to show."""
 OTHERWISE = "or install anvil yourself, and put it on PATH or set HOURGLASS_ANVIL"
 
 
 def cached_anvil() -> str:
-    """The cached binary, installed if missing.
+    """Return the path of the cached anvil binary, installing it if missing.
 
-    Raises ConfigError with instructions.
+    Raises ConfigError with installation instructions on failure.
     """
     folder = _cache_folder()
     binary = folder / f"anvil-{VERSION}"
@@ -209,15 +210,14 @@ def cached_anvil() -> str:
     if npm is None:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            "There is no anvil, the local chain, and no npm to install it with: install Node.js, which brings npm, "
-            f"{OTHERWISE}.",
+            f"Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, {OTHERWISE}.",
         )
     sys.stderr.write(
         f"Installing anvil {VERSION}, the local chain, with npm into {folder}. This is done once.\n"
     )
     sys.stderr.flush()
     folder.mkdir(parents=True, exist_ok=True)
-    # In the same folder, so that the binary is moved in one step: another process may install it at the same time.
+    # Install inside the cache folder so that the final move is atomic: another process may be installing concurrently.
     with TemporaryDirectory(prefix="installing-", dir=folder) as project:
         _install(npm, package, Path(project))
         os.replace(Path(project, "node_modules", package, "bin", "anvil"), binary)
@@ -238,7 +238,7 @@ def _install(npm: str, package: str, project: Path) -> None:
 
 
 def _project(package: str) -> dict[str, Any]:
-    """The files for `npm ci`. They have no registry address, so npm uses the user's."""
+    """Return the project files for `npm ci`. The files name no registry, so npm uses the user's configured registry."""
     wanted = {"name": "hourglass-local-chain", "dependencies": {package: VERSION}}
     pinned = {"version": VERSION, "integrity": INTEGRITY[package]}
     lock = {"lockfileVersion": 3, "packages": {"": wanted, f"node_modules/{package}": pinned}}
@@ -252,8 +252,8 @@ def _package() -> str:
     if package not in INTEGRITY:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"npm has no anvil, the local chain, for {sys.platform} on {machine}: install it yourself and have it on "
-            "PATH, or name it in HOURGLASS_ANVIL.",
+            f"npm has no anvil (the local chain) for {sys.platform} on {machine}: install anvil yourself, and put "
+            "it on PATH or set HOURGLASS_ANVIL.",
         )
     return package
 

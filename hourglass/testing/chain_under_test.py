@@ -1,6 +1,6 @@
-"""A chain for tests, in memory or on anvil, with five operators and all actions that tests need.
+"""Test fixture for a chain with five operators, backed by either the in-memory fake or anvil.
 
-The same test suites run on both, which shows that the in-memory chain behaves like the real one.
+The same test suites run against both backends, which shows that the fake behaves like the real contracts.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -86,7 +86,7 @@ MEMBERS: Mapping[OperatorSetId, tuple[OperatorSetMember, ...]] = {
         OperatorSetMember(OPERATORS[2], SecretKey(9_002), (1, 9)),
     ),
 }
-"""The members of each set, with their keys; the foreign set has two kinds of stake."""
+"""The members of each operator set, with their keys. The foreign AVS's set has two stake weight types."""
 FIRST, SECOND = PhaseIndex(0), PhaseIndex(1)
 STRANGER = Account(address_of(b"\x21" * 32), b"\x21" * 32)
 ROUND_0 = Round(0)
@@ -104,14 +104,14 @@ class ChainUnderTest:
     hold_blocks: Callable[[], Awaitable[None]]
     mine: Callable[[], Awaitable[None]]
     reorg: Callable[[int], Awaitable[None]]
-    """Replace this many of the newest blocks by empty ones."""
+    """Replaces the given number of latest blocks with empty blocks."""
     republish: Callable[[OperatorSetId, Sequence[tuple[int, ...]], int], Awaitable[None]]
-    """Publish a new table of a set with these weights, valid for this many seconds; 0: for ever."""
+    """Publishes a new operator table with the given weights and staleness limit in seconds (0 means no limit)."""
     log: Callable[[Sequence[bytes], bytes], Awaitable[Address]]
-    """Have a new contract log these topics and data; its address."""
+    """Emits a log with the given topics and data from a test contract, and returns the contract's address."""
 
     async def send(self, call: Call, account: Account | None = None) -> Receipt:
-        """Simulate, send and wait. The admin is the default account."""
+        """Simulate and send a transaction, then wait for the receipt. The admin is the default sender."""
         return await TransactionSender(self.chain, account or self.admin, timeout_s=10).send(call)
 
     async def registered(
@@ -142,13 +142,15 @@ class ChainUnderTest:
         signers: Sequence[int] | None = None,
         round: Round = ROUND_0,
     ) -> SubmitPhaseResult:
-        """The call that completes a phase with these operators' certificate, by index; None: all operators."""
+        """Build a `SubmitPhaseResult` call certified by the operators at the `signers` indices (default: all
+        operators).
+        """
         view = await self.view(execution, phase)
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
         return certified(self.chain, execution, phase, result, view, table, signers, round)
 
     async def view(self, execution: ExecutionId, phase: PhaseIndex) -> PhaseView:
-        """The phase's state, which must exist."""
+        """Return the on-chain state of a phase, which must exist."""
         found = await self.chain.phase(execution, phase)
         assert found is not None
         return found
@@ -164,7 +166,7 @@ def certified(
     signers: Sequence[int] | None = None,
     round: Round = ROUND_0,
 ) -> SubmitPhaseResult:
-    """The call that completes a phase with a certificate of these operators in its table, by index."""
+    """Build a `SubmitPhaseResult` call certified by the table's operators at the `signers` indices (default: all)."""
     assert isinstance(table, OperatorTable)
     slot = Slot(chain.chain_id, chain.state_machine, execution, phase, view.attempt, Tick(0), round)
     message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
@@ -179,7 +181,7 @@ def certified(
 def rows(
     operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]] | None = None
 ) -> tuple[Operator, ...]:
-    """The set's members as table rows with these weights."""
+    """Return an operator set's members as operator table rows, optionally with different weights."""
     members = MEMBERS[operator_set]
     keys = [member.key.public_key(default_backend()) for member in members]
     return tuple(
@@ -201,7 +203,7 @@ def registrations() -> list[OperatorRegistration]:
 
 @asynccontextmanager
 async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnderTest]:
-    """A chain in memory."""
+    """Yield a `ChainUnderTest` backed by the in-memory fake."""
     admin = Account(address_of(b"\x11" * 32), b"\x11" * 32)
     home = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
     ledger = kind(home, (STRANGER.address,))
@@ -236,7 +238,7 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
 async def chain_with_contracts(
     anvil: DevelopmentChain, deployed: Deployment
 ) -> AsyncIterator[ChainUnderTest]:
-    """A chain that already has the contracts and tables."""
+    """Yield a `ChainUnderTest` backed by an anvil on which the contracts and operator tables are already deployed."""
     config = ChainConfig(
         rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
     )
@@ -271,7 +273,7 @@ def phase(
     metadata: bytes | None = None,
     **options: Any,
 ) -> PhaseDefinition:
-    """A phase that depends on the phases with these indexes, with defaults for what its type requires."""
+    """Build a phase definition that depends on the phases at the `after` indices, with valid defaults for its type."""
     gate = encode(always()) if kind is PhaseType.CONDITIONAL else b""
     plan = encode_continuous(timeout_s // 2, 2, "median") if kind is PhaseType.CONTINUOUS else b"\x01\x02"
     return PhaseDefinition(

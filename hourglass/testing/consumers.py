@@ -1,4 +1,4 @@
-"""Python functions that replace consumer contracts in a test."""
+"""Mocks consumer contracts with Python functions in tests."""
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
@@ -13,12 +13,12 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 @dataclass(frozen=True, slots=True)
 class DeliveredResult:
-    """The result that a consumer acts on."""
+    """The argument that a mock consumer function receives for each delivery."""
 
     value: Any
-    """The value, decoded with the phase's type."""
+    """The result, decoded to the phase's result type."""
     certified: ReportedResult
-    """Everything that the contract receives."""
+    """The complete struct that a real consumer contract would receive."""
 
 
 Act = Callable[[DeliveredResult], object]
@@ -26,15 +26,17 @@ Act = Callable[[DeliveredResult], object]
 
 @dataclass(slots=True)
 class StubConsumer:
-    """Calls the function once per result. If it raises, calls it again later, as for a contract that reverts."""
+    """Mock consumer that calls a function once per result. An exception counts as a revert, so the delivery is retried."""
 
     act: Act
     phases: Sequence[Phase[Any]]
     _taken: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
-    """A contract's code runs in every simulated call, too, which tests should not see."""
+    """The results already passed to the function. Consumer code also runs in simulated calls, and tests should not see
+    those repeats.
+    """
 
     def judge(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
-        """Raises ConsumerReverted if the function raises."""
+        """Pass a new result to the function. Raises ConsumerReverted if the function raises."""
         which = certified.execution_id, certified.phase_index
         if which in self._taken:
             return
@@ -47,16 +49,19 @@ class StubConsumer:
 
 
 def consumers_of(workflow: Workflow, played: Mapping[Address | str, Act]) -> dict[Address, MemoryConsumer]:
-    """The consumer at each address to which the workflow delivers. Addresses without a function accept everything.
+    """Build a mock consumer for each of the workflow's `deliver_to` addresses.
 
-    Raises ValueError for an address to which the workflow does not deliver, and for an `async def` function.
+    A consumer without a function accepts every result. Raises ValueError if an address is not a `deliver_to` target, or
+    if a function is `async def`.
     """
     found = {one.account: MemoryConsumer() for one in workflow.compile().consumers.values()}
     for named, act in played.items():
         address = Address.parse(named) if isinstance(named, str) else named
         if address not in found:
-            raise ValueError(f"`consumers` names {address}, but no phase has it as `deliver_to`")
+            raise ValueError(f"`consumers` contains {address}, but no phase has that address as `deliver_to`")
         if inspect.iscoroutinefunction(act):
-            raise ValueError(f"the function for {address} is not awaited: write it as `def`")
+            raise ValueError(
+                f"the mock function for {address} must be synchronous: write it as `def`, not `async def`"
+            )
         found[address] = MemoryConsumer(StubConsumer(act, workflow.phases).judge)
     return found

@@ -1,4 +1,4 @@
-"""Plain values and functions that play the contracts which handlers read in a test.
+"""Mocks the contracts that handlers read in a test, using plain values and functions.
 
 chain={
     TOKEN: {
@@ -6,7 +6,7 @@ chain={
         "balanceOf(address)(uint256)": lambda holder: 5 if holder == ALICE else 0,
         "Transfer(address,address,uint256)": [(ALICE, BOB, 5)],
     },
-    ALICE: 10**18,  # its ether, in wei
+    ALICE: 10**18,  # ether balance in wei
 }
 """
 
@@ -20,14 +20,14 @@ from hourglass.workflow.chain_reads import ContractError, SeenEvent
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, address_in
 
 Plays = int | Mapping[str, Any]
-"""A contract: return values and logged events by signature; or an account's ether, in wei."""
+"""The specification of a mock: either return values and events keyed by signature, or an account's balance in wei."""
 BALANCE = "balance"
-"""The key for a contract's ether."""
+"""The key that sets a mock contract's ether balance."""
 
 
 @dataclass(frozen=True, slots=True)
 class Log:
-    """An event of a played contract."""
+    """An event log of a mock contract."""
 
     topics: tuple[bytes, ...]
     data: bytes
@@ -35,7 +35,7 @@ class Log:
 
 @dataclass(slots=True)
 class StubContract:
-    """A played contract. It answers the same at every block, unless its functions do otherwise."""
+    """A mock contract whose return values do not depend on the block."""
 
     address: Address
     balance: int = 0
@@ -44,7 +44,9 @@ class StubContract:
     logs: list[Log] = field(default_factory=list)
 
     def call(self, data: bytes) -> bytes:
-        """The return data. Raises ContractError if the function raises or is missing."""
+        """Return the encoded return value, or empty bytes for an unknown selector. Raises ContractError if the mock
+        function raises.
+        """
         if data[:SELECTOR_BYTES] not in self.functions:
             return b""
         known, gives = self.functions[data[:SELECTOR_BYTES]]
@@ -52,12 +54,12 @@ class StubContract:
             try:
                 gives = gives(*known.arguments(data))
             except Exception as error:
-                raise ContractError(f"it refuses: {error}") from error
+                raise ContractError(f"the call reverted: {error}") from error
         return known.given(gives)
 
 
 def contracts_of(played: Mapping[Address | str, Plays]) -> dict[Address, StubContract]:
-    """The played contracts. Raises ValueError for an invalid function, event or value."""
+    """Build mock contracts from their specifications. Raises ValueError for an invalid function, event or value."""
     found: dict[Address, StubContract] = {}
     for named, plays in played.items():
         contract = StubContract(address_in(named))
@@ -67,7 +69,10 @@ def contracts_of(played: Mapping[Address | str, Plays]) -> dict[Address, StubCon
             continue
         for signature, gives in plays.items():
             if inspect.iscoroutinefunction(gives):
-                raise ValueError(f"the function for {signature!r} is not awaited: write it as `def`")
+                raise ValueError(
+                    f"the mock function for {signature!r} must be synchronous: write it as `def`, not `async "
+                    "def`"
+                )
             if signature == BALANCE:
                 contract.balance = gives
             elif (known := function(signature)).gives is not None:
@@ -75,7 +80,8 @@ def contracts_of(played: Mapping[Address | str, Plays]) -> dict[Address, StubCon
                 if not callable(gives):
                     contract.call(known.selector)
             else:
-                # Only functions have return types: an event has none, and reading a function without any is useless.
+                # A signature without return types is treated as an event, since handlers have no reason to read such a
+                # function.
                 contract.logs += [Log(*event(signature).log(one)) for one in _listed(signature, gives)]
     return found
 
@@ -83,15 +89,15 @@ def contracts_of(played: Mapping[Address | str, Plays]) -> dict[Address, StubCon
 def _listed(signature: str, gives: Any) -> Iterable[Sequence[Any]]:
     if not isinstance(gives, list | tuple) or not all(isinstance(one, list | tuple) for one in gives):
         raise ValueError(
-            f"{signature!r} is an event: give a list of its arguments, as [(1, 2), (3, 4)]. "
-            "A function has what it gives after what it takes, as totalSupply()(uint256)."
+            f"{signature!r} is an event, so its value must be a list of argument tuples, such as [(1, 2), (3, 4)]. "
+            "To mock a function, add the return types to the signature, as in totalSupply()(uint256)."
         )
     return gives
 
 
 @dataclass(frozen=True, slots=True)
 class StubChain:
-    """A `ChainSource` of played contracts, without a network. All their events are in the current block."""
+    """An offline `ChainSource` backed by mock contracts. All mock events are in the current block."""
 
     contracts: Mapping[Address, StubContract]
     block: BlockNumber
@@ -101,17 +107,17 @@ class StubChain:
         return self.contracts[to].call(data) if to in self.contracts else b""
 
     async def balance(self, account: Address) -> int:
-        """The played balance; 0 by default."""
+        """Return the account's mocked balance in wei, or 0 by default."""
         return self.contracts[account].balance if account in self.contracts else 0
 
     async def blocks_within(self, _seconds: int) -> int:
-        """All played events are in the current block."""
+        """Return 1, because all mock events are in the current block."""
         return 1
 
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], _blocks: int
     ) -> tuple[SeenEvent, ...]:
-        """The played events."""
+        """Return the emitter's mock events that match the topics."""
         logs = self.contracts[emitter].logs if emitter in self.contracts else []
         return tuple(
             SeenEvent(emitter, log.topics, log.data, self.block, index, bytes(WORD_BYTES))

@@ -20,17 +20,17 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, OperatorSetId
 
 LOCAL_AVS = Address(keccak(b"hourglass local avs")[-ADDRESS_BYTES:])
-"""An AVS without a contract, since nothing calls it on a local network."""
+"""The AVS address on local networks. No contract is deployed there, since nothing calls the AVS."""
 BALANCE_WEI = 1_000 * 10**18
 """The initial balance of aggregators and operators, far more than any test needs."""
 TABLE = "OperatorTable"
 ECDSA_TABLE = "EcdsaOperatorTable"
 DEPLOY_GAS = 2_000_000
-"""Gas besides the cost of the contract's code. This and the next two are for usual storage prices."""
+"""Gas for a deployment, excluding the cost of the code. This limit and the next two assume standard storage prices."""
 SETUP_GAS = 2_000_000
 PUBLISH_GAS_PER_OPERATOR = 200_000
 FEE_WEI = 20 * 10**9
-"""The chain starts with a base fee of 1 gwei, which can't rise to this within eight full blocks."""
+"""The maximum fee per gas. The base fee starts at 1 gwei and cannot reach this value within eight full blocks."""
 PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
 """EVM instructions."""
 RECEIPT_TIMEOUT_S = 120.0
@@ -39,7 +39,7 @@ SEND_AGAIN_S = 1.0
 
 
 SetName = int | OperatorSetId
-"""An operator set; a number alone is a set of `LOCAL_AVS`."""
+"""An operator set ID, or just the number of an operator set of `LOCAL_AVS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class OperatorRegistration:
     keys: SecretKey | Mapping[SetName, SecretKey]
     weights: Mapping[SetName, tuple[int, ...]]
     ecdsa_keys: Mapping[SetName, Address] = field(default_factory=dict)
-    """The addresses of its keys in sets that sign with ECDSA."""
+    """The operator's ECDSA signing addresses, by operator set."""
 
     def key(self, which: SetName) -> SecretKey:
         """The operator's key in this set."""
@@ -65,22 +65,24 @@ class Deployment:
     """The deployed contracts, and their admin."""
 
     state_machine: Address
-    """The proxy that everybody calls."""
+    """The address of the state machine's proxy, which all clients call."""
     implementation: Address
     operator_table: Address
     ecdsa_table: Address
     """The table of operator sets that sign with ECDSA."""
     judge: Address
-    """The judge of evidence. The operator table removes slashed stake at its request."""
+    """The `EquivocationJudge` contract, which verifies slashing evidence and removes slashed stake from the operator
+    table.
+    """
     fee_vault: Address | None
     deliveries: Address
-    """Calls consumer contracts with certified results."""
+    """The `Deliveries` contract, which calls consumer contracts with certified results."""
     schedules: Address
     avs: Address
     admin: Account
 
     def settings(self, rpc_url: str, chain_id: int) -> dict[str, Any]:
-        """The `chain` settings of whoever works with these contracts, by this endpoint."""
+        """Return the `chain` settings for connecting to this deployment through the given RPC endpoint."""
         return {
             "rpc_url": rpc_url,
             "chain_id": chain_id,
@@ -90,7 +92,7 @@ class Deployment:
         }
 
     def identified(self, which: SetName) -> OperatorSetId:
-        """The operator set's id."""
+        """Resolve an operator set number to a full `OperatorSetId`."""
         return which if isinstance(which, OperatorSetId) else OperatorSetId(self.avs, which)
 
 
@@ -118,7 +120,7 @@ async def deploy_local(
     machine = script.deploy("ERC1967Proxy", str(implementation), initialize)
     ecdsa_table = script.deploy("EcdsaOperatorTable", str(admin.address))
     script.call("WorkflowStateMachine", machine, SETUP_GAS, "setEcdsaVerifier", str(ecdsa_table))
-    # No transporter renews a local network's tables.
+    # Disable table expiry, because no transporter refreshes the operator tables on a local network.
     script.call("WorkflowStateMachine", machine, SETUP_GAS, "setMaxTableAge", 0)
     registrar = script.deploy("KeyRegistrar", str(table), str(ecdsa_table))
     judge = script.deploy("EquivocationJudge", str(machine), str(registrar), str(table))
@@ -179,12 +181,12 @@ def _publish_ecdsa_tables(
 
 
 def identified(which: SetName) -> OperatorSetId:
-    """The operator set's id on a local network."""
+    """Resolve an operator set number to a full `OperatorSetId` of `LOCAL_AVS`."""
     return which if isinstance(which, OperatorSetId) else OperatorSetId(LOCAL_AVS, which)
 
 
 def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
-    """The contract's struct."""
+    """Convert an operator set ID to the contract's `OperatorSet` struct."""
     return str(operator_set.avs), operator_set.number
 
 
@@ -221,10 +223,10 @@ async def republish(
     weights: Mapping[Address, tuple[int, ...]],
     max_staleness_s: int = 0,
 ) -> None:
-    """Publish a new table of a set with these weights, and limit how long its tables are valid.
+    """Publish a new operator table with the given weights and staleness limit.
 
-    Waits at least a second after the last table, since a set has only one per second. Raises
-    ChainError(TRANSACTION_REVERTED) with the failed step.
+    Advances the chain by one second first, since an operator set can have only one table per timestamp. Raises
+    ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     await chain.increase_time(1)
     script, which = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
@@ -254,7 +256,7 @@ async def replace_key(
 
 
 async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes) -> Address:
-    """Deploy a contract that logs these topics and data; its address. At most 255 bytes of data."""
+    """Deploy a contract that emits one log, and return the contract's address. `data` is limited to 255 bytes."""
     words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]
     code = b"".join(
         bytes([PUSH32]) + word.ljust(WORD_BYTES, b"\0") + bytes([PUSH1, at * WORD_BYTES, MSTORE])
@@ -272,7 +274,7 @@ async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes
 
 @dataclass(slots=True)
 class DeploymentScript:
-    """The admin's transactions in order, signed in advance: a contract's address is known before it exists."""
+    """A sequence of pre-signed admin transactions. Contract addresses are computed from nonces before deployment."""
 
     chain: DevelopmentChain
     admin: Account
@@ -284,17 +286,17 @@ class DeploymentScript:
     """Each step's name and raw transaction."""
 
     def deploy(self, contract: str, *arguments: object) -> Address:
-        """Add a contract's deployment; its future address."""
+        """Queue the deployment of a named contract, and return its future address."""
         return self.create(f"deploying {contract}", load_contract(contract).creation(*arguments), DEPLOY_GAS)
 
     def create(self, name: str, code: bytes, gas: int) -> Address:
-        """Add a contract's creation with this code; its future address."""
+        """Queue a contract creation with the given init code, and return the contract's future address."""
         address = create_address(self.admin.address, self.nonce)
         self._add(name, code, self.prices.limit(gas, len(code)), None)
         return address
 
     def call(self, contract: str, to: Address, gas: int, function: str, *arguments: object) -> None:
-        """Add a call of a contract, with this gas at the usual price of storage."""
+        """Queue a contract call. `gas` assumes standard storage prices and is adjusted for the chain."""
         data = load_contract(contract).call(function, *arguments)
         self._add(function, data, self.prices.limit(gas), to)
 
@@ -308,7 +310,7 @@ class DeploymentScript:
 
     @classmethod
     async def by(cls, chain: DevelopmentChain, admin: Account) -> "DeploymentScript":
-        """A script for this account, from its next transaction on."""
+        """Create an empty script that starts at the account's next nonce."""
         nonce = await chain.request("eth_getTransactionCount", str(admin.address), "latest")
         return cls(chain, admin, int(nonce, 16), await read_storage_prices(chain.rpc))
 
@@ -316,8 +318,8 @@ class DeploymentScript:
         """Send all transactions, and check that each succeeds."""
         if self.prices.is_apart:
             await self._enlarge_blocks()
-        # anvil rarely loses a transaction that arrives while it mines another. With slow blocks they are still sent
-        # together, as each would otherwise wait for a block.
+        # anvil occasionally loses a transaction that arrives while another is being mined, so send them one by one
+        # under automine. With interval mining, send them together, or each would wait for its own block.
         if await self.chain.request("anvil_getAutomine"):
             for step in self.steps:
                 await self._see_through([step])
@@ -325,8 +327,9 @@ class DeploymentScript:
             await self._see_through(self.steps)
 
     async def _enlarge_blocks(self) -> None:
-        """Raise the block's gas limit: on chains with expensive code, large contracts need more than anvil's
-        default."""
+        """Raise the block gas limit if necessary: where storing code is expensive, large contracts exceed anvil's
+        default.
+        """
         newest = await self.chain.request("eth_getBlockByNumber", "latest", False)
         if int(newest["gasLimit"], 16) < self.most_gas:
             await self.chain.request("evm_setBlockGasLimit", hex(2 * self.most_gas))
@@ -346,7 +349,7 @@ class DeploymentScript:
             if found is not None:
                 return found
             if clock() >= send_again_at:
-                # Resend it in case anvil lost it; anvil refuses one that it still has.
+                # Resend in case anvil lost the transaction. anvil rejects a duplicate that is still in its mempool.
                 with suppress(ChainError):
                     await self.chain.request("eth_sendRawTransaction", raw)
                 send_again_at = clock() + SEND_AGAIN_S

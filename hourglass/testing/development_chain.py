@@ -1,4 +1,4 @@
-"""Controls an anvil, local or remote: its clock, blocks and accounts."""
+"""Controls the clock, mining and account balances of a local or remote anvil."""
 
 import asyncio
 import secrets
@@ -19,10 +19,10 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address
 ADMIN_WEI = 10_000 * 10**18
 START_TIMEOUT_S = 60.0
 ANSWER_S = 60.0
-"""The time limit of requests, since anvil shares its machine with other tests."""
+"""The RPC request timeout. It is generous because anvil shares the machine with other tests."""
 POLL_S = 0.2
 MINED_MEANWHILE = 16
-"""More blocks than anvil mines while it replaces others."""
+"""An upper bound on the number of blocks that anvil mines while a reorg is in progress."""
 
 
 @dataclass(slots=True)
@@ -34,14 +34,14 @@ class DevelopmentChain:
     accounts: tuple[Account, ...]
     rpc: Requests
     block_s: float = field(default=0, init=False)
-    """Seconds between blocks; 0: each transaction has one at once."""
+    """The block time in seconds. 0 means that each transaction is mined immediately."""
 
     @classmethod
     @asynccontextmanager
     async def at(cls, rpc_url: str) -> AsyncIterator["DevelopmentChain"]:
-        """Connect to an anvil that runs or is starting, with a new funded account.
+        """Connect to a running or starting anvil, and create a funded admin account.
 
-        Raises ChainError if it does not answer in time or is not an anvil.
+        Raises ChainError if the endpoint does not respond in time or is not anvil.
         """
         from hourglass.chain.endpoints.http import open_rpc
 
@@ -67,18 +67,20 @@ class DevelopmentChain:
             raise ChainError(Reason.TRANSACTION_FAILED, f"{method}: {error}") from error
 
     async def increase_time(self, seconds: int) -> None:
-        """Mine a block this many seconds after the newest."""
+        """Mine a block whose timestamp is `seconds` after the head block's."""
         newest = await self.request("eth_getBlockByNumber", "latest", False)
         try:
             await self.mine_at(int(newest["timestamp"], 16) + seconds)
         except ChainError:
             if newest == await self.request("eth_getBlockByNumber", "latest", False):
                 raise
-            # Another block was mined meanwhile, later than this one would be.
+            # A block with a later timestamp was mined in the meantime, so retry from the new head.
             await self.increase_time(seconds)
 
     async def mine_at(self, timestamp: int) -> None:
-        """Mine a block with this timestamp, later than the newest's. The clock continues from there."""
+        """Mine a block with the given timestamp, which must be later than the head block's. The clock continues from
+        there.
+        """
         await self.request("evm_setNextBlockTimestamp", hex(timestamp))
         await self.mine()
 
@@ -91,14 +93,17 @@ class DevelopmentChain:
         await self.request("evm_setAutomine", enabled)
 
     async def mine_every(self, seconds: int) -> None:
-        """Mine a block this often, and no others: transactions wait for it, as on a public chain."""
+        """Switch to interval mining, so that transactions wait for the next block as on a public chain."""
         await self.set_automine(False)
         await self.request("evm_setIntervalMining", seconds)
         self.block_s = seconds
 
     @asynccontextmanager
     async def mining_every(self, seconds: float) -> AsyncIterator[None]:
-        """Like `mine_every`, for any interval. anvil's timer takes whole seconds only, so a task mines the others."""
+        """Mine at a fixed interval, which may be fractional.
+
+        anvil's timer supports only whole seconds, so a background task handles fractional intervals.
+        """
         if seconds == int(seconds):
             await self.mine_every(int(seconds))
             yield
@@ -120,20 +125,20 @@ class DevelopmentChain:
                 await self.request("evm_mine")
 
     async def reorg(self, depth: int) -> None:
-        """Replace the newest `depth` blocks by empty ones. Their transactions are lost.
+        """Replace the latest `depth` blocks with empty blocks, dropping their transactions.
 
-        Transactions that arrive at the same time can break anvil's chain of blocks. Then all blocks from the gap on are
+        Concurrent transactions can leave a gap in anvil's chain. In that case, all blocks from the gap onwards are
         replaced.
         """
         await self.request("anvil_reorg", depth, [])
         while torn := await self._blocks_from_tear(depth):
             depth = max(depth, torn)
-            # Refused if the chain has grown so much that this would return to the missing block.
+            # anvil rejects the reorg if the chain has grown so much that the reorg would start from the missing block.
             with suppress(ChainError):
                 await self.request("anvil_reorg", torn, [])
 
     async def _blocks_from_tear(self, depth: int) -> int:
-        """The number of blocks from the first one that is missing or does not follow its predecessor."""
+        """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if the chain is intact."""
         head = int(await self.request("eth_blockNumber"), 16)
         parent: str | None = None
         for number in range(max(0, head - depth - MINED_MEANWHILE), head + 1):
@@ -150,20 +155,19 @@ class DevelopmentChain:
 
 LOOK_S = 0.25
 MANY = 4
-"""Blocks between two looks from which on they are mined in steps."""
+"""The number of new blocks per poll at which mining switches from automine to batches."""
 QUIET_LOOKS = 4
-"""Looks without a new block, after which one is mined: the chain's clock advances with blocks."""
+"""The number of polls without a new block after which an empty block is mined to advance the chain's clock."""
 STEP_S = 0.05
 IDLE_STEPS = 10
-"""Steps without a transaction, after which each is mined at once again."""
+"""The number of batch intervals without a transaction after which automine is restored."""
 
 
 async def keep_mining(chain: DevelopmentChain) -> None:
-    """Mines a network's blocks for ever: one for each transaction, but at most twenty a second once there are many.
+    """Mine blocks until cancelled: one per transaction normally, and at most twenty per second under load.
 
-    anvil hashes all that is stored for each block, 7 ms after 300 executions, and every node reads each block. So a
-    busy network would spend its time on blocks. A chain on which somebody has switched the mining of each transaction
-    off is left alone.
+    anvil rehashes its whole state for each block (7 ms after 300 executions), and every node reads each block, so
+    unbatched mining would dominate a busy network. Nothing is mined while another caller has disabled automine.
     """
     last, quiet = await _head(chain), 0
     while True:
@@ -189,7 +193,7 @@ async def _mine_in_steps(chain: DevelopmentChain) -> None:
         else:
             idle += 1
     await chain.set_automine(True)
-    # What has arrived since the last look would wait for the next transaction.
+    # Mine transactions that arrived since the last poll, which would otherwise wait for the next transaction.
     await chain.mine()
 
 

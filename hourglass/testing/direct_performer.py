@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class DirectPerformer:
-    """Runs handlers in this process. They are the test's own, so there is no sandbox."""
+    """Performer that runs a test's handlers in the current process, without a sandbox."""
 
     workflows: Mapping[bytes, Workflow]
 
@@ -39,7 +39,7 @@ class DirectPerformer:
         return await _within(timeout_s, python_worker.watch(workflow, request_of(work), _source(work)))
 
     def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """The phase's setting."""
+        """Return the phase's polling interval in seconds, or None if it is unset or the workflow is unknown."""
         workflow = self.workflows.get(definition)
         return None if workflow is None else workflow.phases[phase_index].look_every_s
 
@@ -57,7 +57,7 @@ class DirectPerformer:
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """The first event that the condition's `where` accepts."""
+        """Return the index of the first event that the condition's `where` filter accepts, or None."""
         question = request_of(work) | {"place": place, "events": [pack_event(one) for one in events]}
         return await python_worker.accept(self._workflow(work.definition_hash), question, _source(work))
 

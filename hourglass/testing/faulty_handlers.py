@@ -1,8 +1,7 @@
-"""Makes a workflow's handlers faulty, for demonstrations.
+"""Makes a workflow's handlers return wrong values, to demonstrate a faulty operator.
 
-The definition stays the same, so that the agent serves it. The handlers return other values than those of honest
-operators, as with a stale source, a bug or a lie. The others' quorum completes without this operator, and the result
-names it.
+The workflow definition is unchanged, so the agent still serves the workflow. The wrong values simulate a stale data
+source, a bug or a Byzantine operator. The honest operators reach a quorum without the faulty operator.
 """
 
 from typing import Any
@@ -30,7 +29,7 @@ def _spoiled(phase: Phase[Any]) -> Handler[Any]:
 
 
 def _other(value: Any) -> Any:
-    """Another value of the same type."""
+    """Return a corrupted value of the same type. Values of unsupported types are returned unchanged."""
     match value:
         case bool():
             return not value

@@ -1,8 +1,9 @@
-"""A process that has loaded the nodes' code and forks into any node: `python -m hourglass.testing.fork_server`.
+"""Fork server that preloads the node code and forks a process per node: `python -m hourglass.testing.fork_server`.
 
-Loading takes a second of CPU per node, and a local network has six. A request comes over the socket on standard input:
-one line of JSON (`NodeLaunch`) with three descriptors, for the node's standard output, its log and its exit code. The
-answer is the node's process id, on a line. The template ends with the socket.
+Importing the code takes a second of CPU per node, and a local network has six nodes. Requests arrive on the socket
+passed as standard input. Each request is one line of JSON (`NodeLaunch`) plus three file descriptors, for the node's
+standard output, log and exit code. The response is a line with the node's process ID. The server exits when the socket
+closes.
 """
 
 import faulthandler
@@ -47,7 +48,7 @@ CODE = (
     "hourglass.cli.config.loading",
     "pydantic.type_adapter",
 )
-"""The modules that nodes import after their start. A missing one is only loaded later."""
+"""The modules to preload. A node imports any module that is missing from this list on demand."""
 CONTRACTS = (
     "WorkflowStateMachine",
     "OperatorTable",
@@ -59,7 +60,7 @@ CONTRACTS = (
 )
 """The contracts whose interfaces nodes load at their start."""
 FAULT_HANDLER = "PYTHONFAULTHANDLER"
-"""The only relevant variable that Python itself reads, and only at its start."""
+"""Python reads this environment variable only at startup, so a forked node has to apply the setting itself."""
 DESCRIPTORS = 3
 CHUNK_BYTES = 65_536
 
@@ -76,7 +77,7 @@ class NodeLaunch:
     """The working directory."""
 
     def line(self) -> bytes:
-        """The request as a line for the template."""
+        """Serialize the request as one line of JSON for the fork server."""
         return json.dumps(asdict(self)).encode() + b"\n"
 
 
@@ -86,7 +87,7 @@ class Template:
 
     asked: socket.socket
     wakened: socket.socket
-    """Readable when a node has ended."""
+    """A socket that becomes readable when a child process exits."""
     ends: dict[int, int] = field(default_factory=dict)
     """The descriptor for each node's exit code, by process id."""
 
@@ -104,7 +105,7 @@ class Template:
                 self._tell_ends()
 
     def _answer(self) -> bool:
-        """Handle a request; False at the end."""
+        """Handle one fork request. Return False if the socket has closed."""
         line, descriptors, _, _ = socket.recv_fds(self.asked, CHUNK_BYTES, DESCRIPTORS)
         while line and not line.endswith(b"\n"):
             line += self.asked.recv(CHUNK_BYTES)
@@ -134,7 +135,7 @@ class Template:
 
 def main() -> None:
     """Load the code, then serve standard input."""
-    # Loaded objects stay for ever, and forks share memory that the garbage collector does not touch.
+    # Freeze the preloaded objects, so that garbage collection does not touch them and forks keep sharing their memory.
     gc.disable()
     _read()
     gc.freeze()
@@ -167,8 +168,10 @@ def _read() -> None:
 
 
 def _become(wanted: NodeLaunch, output: int, log: int) -> NoReturn:
-    """Run the command as if it had been started directly. The node stays in the template's process group, and ends with
-    it."""
+    """Run the `hourglass` command in the forked child, then exit.
+
+    The node stays in the fork server's process group and is killed with that group.
+    """
     nothing = os.open(os.devnull, os.O_RDONLY)
     for descriptor, standard in ((nothing, 0), (output, 1), (log, 2)):
         os.dup2(descriptor, standard)
@@ -189,7 +192,7 @@ def _become(wanted: NodeLaunch, output: int, log: int) -> NoReturn:
         traceback.print_exc()
     sys.stdout.flush()
     sys.stderr.flush()
-    # A normal exit of a fork needs seconds of CPU time to free the template's objects.
+    # Skip interpreter cleanup, which would spend seconds of CPU time freeing the preloaded objects.
     os._exit(code if isinstance(code, int) else int(code is not None))
 
 

@@ -1,4 +1,4 @@
-"""Starts nodes as forks of a template process (`fork_server.py`), which has loaded their code already."""
+"""Starts nodes quickly by forking them from a fork server (`fork_server.py`) that has preloaded their code."""
 
 import asyncio
 import atexit
@@ -20,7 +20,7 @@ _ONE_AT_A_TIME = threading.Lock()
 
 @dataclass(slots=True)
 class _Template:
-    """The template process. This process has at most one."""
+    """Client for the fork server subprocess. Each process runs at most one fork server."""
 
     process: subprocess.Popen[bytes]
     asked: socket.socket
@@ -28,7 +28,7 @@ class _Template:
     @classmethod
     def start(cls) -> "_Template":
         ours, theirs = socket.socketpair()
-        # Safe import path: files in the folder where a network is started must not replace modules.
+        # `-P` keeps the working directory off the import path, so that local files cannot shadow modules.
         command = [sys.executable, "-P", "-m", "hourglass.testing.fork_server"]
         try:
             with theirs:
@@ -41,25 +41,27 @@ class _Template:
         return template
 
     def end(self) -> None:
-        """Stop the template. Its nodes continue as long as this process."""
+        """Stop the fork server. Nodes that were already forked keep running until the current process exits."""
         self.asked.close()
         self.process.wait()
 
     def fork(self, wanted: NodeLaunch, descriptors: list[int]) -> int:
-        """Fork a node; its process id. Blocks up to a second if the template has just been started. Raises OSError."""
+        """Fork a node and return its process ID. Blocks for up to a second while the fork server starts. Raises
+        OSError.
+        """
         socket.send_fds(self.asked, [wanted.line()], descriptors)
         answer = self.asked.recv(32)
         if not answer:
-            raise ChildProcessError(f"the template process has ended with {self.process.wait()}")
+            raise ChildProcessError(f"the fork server exited with code {self.process.wait()}")
         return int(answer)
 
 
 _TEMPLATES: list[_Template] = []
-"""The running template, if any."""
+"""The running fork server, if any."""
 
 
 def preload() -> None:
-    """Start the template now, so that it loads the nodes' code before the first node is needed."""
+    """Start the fork server early, so that the node code is loaded before the first node is needed."""
     with _ONE_AT_A_TIME:
         _template()
 
@@ -83,12 +85,12 @@ class ForkedNode:
     output: asyncio.StreamReader
     _transport: asyncio.ReadTransport
     returncode: int | None = None
-    """None while it runs; -n: ended by signal n."""
+    """The exit code: None while the node runs, or -n if signal n terminated the node."""
     _ended: asyncio.Event = field(default_factory=asyncio.Event)
 
     @classmethod
     async def start(cls, wanted: NodeLaunch, log: BinaryIO) -> "ForkedNode":
-        """Raises OSError."""
+        """Fork a node that writes its standard error to `log`. Raises OSError on failure."""
         output, told = os.pipe()
         end, told_end = os.pipe()
         try:
@@ -116,12 +118,12 @@ class ForkedNode:
         self._ended.set()
 
     async def wait(self) -> int | None:
-        """Wait for its end, and return its exit code."""
+        """Wait for the node to exit, and return its exit code."""
         await self._ended.wait()
         return self.returncode
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Does nothing if the node has ended."""
+        """Send a signal to the node, unless the node has already exited."""
         if self.returncode is None:
             with suppress(ProcessLookupError):
                 os.kill(self.pid, number)

@@ -1,4 +1,4 @@
-"""Functions with which a test calls handlers and reducers without a network."""
+"""Helpers for unit-testing handlers and reducers without a network."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -35,14 +35,31 @@ def context_for(
     time: int = 0,
     awaited: SeenEvent | None = None,
 ) -> Context:
-    """The context for one call of `phase.handler`.
+    """Build a `Context` for calling a phase's handler directly.
 
-    `results`: results of the phases in its `after`, as `ctx.result` returns them; None or omitted for a phase
-    without one. `tick`: for a CONTINUOUS phase, from 1. `operator`: the 20 bytes of an address. `chain`: the
-    contracts that the handler reads by `ctx.chain`, as `hourglass.testing.contract_answers` shows, at this `block`
-    and `time`. `awaited`: the event for which its condition waited, made by `logged`. Raises
-    HandlerError(HANDLER_WRONG_TYPE) for a result of another type, and ValueError for inputs that no handler would
-    get.
+        ctx = context_for(update, b"ETH/USD", {agree: 4998})
+        result = await update.handler(ctx)
+
+    Args:
+        phase: The phase whose handler the test calls.
+        payload: The execution's input.
+        results: The results of the phases in `after`, as `ctx.result` returns them. Omit a phase, or pass None, if the
+            phase has no result.
+        tick: The tick number of a CONTINUOUS phase, starting at 1.
+        trigger_data: The data with which a conditional phase was triggered.
+        operator: The operator's 20-byte address.
+        chain: Mock contracts that the handler reads through `ctx.chain`, in the format of
+            `hourglass.testing.contract_answers`.
+        block: The block number that `ctx.chain` reports.
+        time: The block timestamp that `ctx.chain` reports.
+        awaited: The event that met the phase's condition. Build the event with `logged`.
+
+    Returns:
+        The context to pass to `phase.handler`.
+
+    Raises:
+        HandlerError: A result does not match its phase's type (`HANDLER_WRONG_TYPE`).
+        ValueError: `results` contains a phase that is not in `after`, or `chain` is invalid.
     """
     for one in results or {}:
         if not any(one is other or one.name == other for other in phase.settings.after):
@@ -70,9 +87,18 @@ def context_for(
 
 
 def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
-    """An event for `ctx.awaited`: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
+    """Build a contract event for `ctx.awaited`: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
 
-    The first three arguments are indexed unless some are marked. Raises ValueError for wrong arguments.
+    Args:
+        emitter: The address of the contract that emits the event.
+        event: The event signature. If no parameter is marked `indexed`, the first three are indexed.
+        *arguments: The event's arguments.
+
+    Returns:
+        The event, to pass as `awaited` to `context_for`.
+
+    Raises:
+        ValueError: The arguments do not match the signature.
     """
     topics, data = abi_signatures.event(event).log(arguments)
     return SeenEvent(address_in(emitter), topics, data, BlockNumber(1), 0, bytes(WORD_BYTES))
@@ -83,10 +109,20 @@ def _reader(chain: Mapping[Address | str, Plays], block: BlockNumber, time: Chai
 
 
 def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
-    """The value to which the phase's reducer reduces these observations, each with its operator's stake.
+    """Run a phase's reducer on the given observations.
 
-    Raises ValueError for a phase without a reducer, HandlerError(HANDLER_WRONG_TYPE) for a value that operators could
-    not sign, such as a float, and anything that the reducer raises.
+    Any exception that the reducer raises propagates to the caller.
+
+    Args:
+        phase: A phase with a reducer.
+        observations: One `(value, stake)` pair per operator.
+
+    Returns:
+        The value on which the operators would agree.
+
+    Raises:
+        ValueError: The phase has no reducer.
+        HandlerError: A value cannot be signed, such as a float (`HANDLER_WRONG_TYPE`).
     """
     if phase.reducer is None:
         raise ValueError(f"phase {phase.name!r} has no reducer")

@@ -35,7 +35,7 @@ class OperatorPlan:
 
     name: str
     weight: int | Mapping[SetName, int]
-    """The operator's stake in every operator set, or in the named ones only."""
+    """The operator's stake: one weight for all operator sets, or a weight per operator set."""
     workflows: tuple[str, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
     """The handlers' environment."""
@@ -52,7 +52,7 @@ class OperatorPlan:
 
 @dataclass(frozen=True, slots=True)
 class NetworkPlan:
-    """The network to start."""
+    """The configuration of a local network."""
 
     operators: tuple[OperatorPlan, ...]
     operator_sets: tuple[SetName, ...] = ONLY_SET
@@ -60,14 +60,14 @@ class NetworkPlan:
     ecdsa_sets: tuple[SetName, ...] = ()
     """The operator sets that sign with ECDSA."""
     tasks: Mapping[SetName, TaskTerms] = field(default_factory=dict)
-    """The operator sets that also run plain tasks. Without any there is no mailbox."""
+    """The operator sets that also run TaskMailbox tasks. If empty, no TaskMailbox is deployed."""
     pace: Mapping[str, float] = field(default_factory=dict)
     chain_id: int = DEFAULT_CHAIN_ID
     chains: int = 1
-    """2: results also take effect on a second chain, whose id is the next one."""
+    """The number of chains. With 2, a destination chain with the next chain ID is started as well."""
     chain_port: int | None = None
     block_s: float | None = None
-    """How long a block takes once all is ready; None: each transaction has its own at once."""
+    """The block time in seconds after startup. None mines each transaction immediately."""
     bus_port: int | None = None
     secured: bool = False
     """Whether the bus uses TLS, keys and permissions."""
@@ -77,7 +77,7 @@ class NetworkPlan:
     reload: bool = False
     """Whether operators load changed handlers automatically."""
     endpoint: Literal["http", "ws", "ipc"] = "http"
-    """How nodes reach the chain."""
+    """The transport over which nodes connect to the chain."""
 
 
 @dataclass(slots=True)
@@ -102,12 +102,12 @@ class LocalNetwork:
     chain_url: str
     """The endpoint that all nodes use."""
     mailbox: Address | None = None
-    """The mailbox for plain tasks."""
+    """The TaskMailbox address, if a TaskMailbox is deployed."""
     second: SecondChain | None = None
 
     @property
     def network_file(self) -> Path:
-        """The file with which other commands find this network."""
+        """The path of the `network.yaml` file that CLI commands use to connect to this network."""
         return self.folder / "network.yaml"
 
     @property
@@ -120,14 +120,14 @@ class LocalNetwork:
         return next((node.name for node in self.agents if str(node.account.address) == address), address)
 
     def logs(self) -> dict[str, str]:
-        """All nodes' logs by name, for finding errors."""
+        """Return each node's log by node name, for debugging."""
         nodes = (*self.agents, *self.aggregators)
         return {node.name: node.process.log.read_text("utf-8", errors="replace") for node in nodes}
 
 
 @contextmanager
 def temporary_folder() -> Iterator[Path]:
-    """A folder for as long as the context lasts."""
+    """Yield a temporary folder that is removed when the context exits."""
     with tempfile.TemporaryDirectory(prefix="hourglass-") as folder:
         yield Path(folder)
 
@@ -138,10 +138,10 @@ async def start_local(
     announce: Callable[[str], None] = lambda _: None,
     prepare: Callable[[LocalNetwork], Awaitable[None]] | None = None,
 ) -> AsyncIterator[LocalNetwork]:
-    """Start everything, wait until all nodes are ready, and stop and remove everything on leaving.
+    """Start a local network and yield it once all nodes are ready. On exit, stop all processes and remove all files.
 
-    `announce` gets a short message for each part that is ready. `prepare` gets the network before its nodes start, and
-    may change their settings.
+    `announce` receives a progress message as each component becomes ready. `prepare` is called with the network before
+    the nodes start, and may change their settings.
     """
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
@@ -198,7 +198,8 @@ async def start_local(
         async with asyncio.TaskGroup() as group:
             for node in (*network.aggregators, *network.agents):
                 group.create_task(_start(node, announce))
-        # A new journal covers nothing that began in the same second in which its agent started, so wait for the next.
+        # A new journal does not permit signing for phases that began in the second when the agent started, so advance
+        # the clock.
         await anvil.increase_time(1)
         if plan.block_s is not None:
             mining.cancel()
@@ -256,7 +257,7 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
         "api": {"port": plan.api_port if number == 0 else 0},
         "console": {"names": {str(node.account.address): node.name for node in network.agents}},
         "pace": dict(plan.pace),
-        # Local ether is worth nothing, and a day's tests may come from any account.
+        # Local ether has no value, so do not limit spending on executions that third parties start.
         "strangers_ether_per_day": None,
         "feeds_of": [str(network.deployment.admin.address)],
         "judge": str(network.deployment.judge),
@@ -270,7 +271,7 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
 
 
 def _tracing(plan: NetworkPlan, name: str) -> dict[str, Any]:
-    """Each node's traces have its own name."""
+    """Return a node's tracing settings, with the node's name as the service name."""
     return {} if plan.collector is None else {"tracing": {"endpoint": plan.collector, "service_name": name}}
 
 

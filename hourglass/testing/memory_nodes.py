@@ -1,4 +1,4 @@
-"""Starts the nodes of an in-memory network as tasks, and ends them."""
+"""Starts and stops the nodes of an in-memory network as asyncio tasks."""
 
 import asyncio
 from collections.abc import Sequence
@@ -88,7 +88,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
     up = network.aggregator_nodes.append
-    # Without deliveries nobody has to look for them.
+    # Skip the delivery extension if the network has no consumer contracts.
     deliveries = MemoryDeliveries(network.chain) if network.ledger.code else None
     contracts = aggregator_node.Contracts(
         mailbox=mailbox, number_of=None if deliveries is None else deliveries.number_of
@@ -100,7 +100,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
 
 
 async def end_nodes(network: NodeHost) -> None:
-    """End all nodes. Raises what one of them has failed with."""
+    """Cancel all node tasks, and re-raise the first exception with which a node failed."""
     tasks = [*network.aggregators, *network.agents]
     for task in tasks:
         task.cancel()

@@ -1,4 +1,4 @@
-"""Settings and stake tables for nodes that get chain, bus and keys from their caller, and read no file."""
+"""Builds settings and operator table rows for in-memory nodes, whose chain, bus and keys are injected by the caller."""
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,7 +30,7 @@ def memory_chain(
 
 
 def agent_settings(chain: Mapping[str, object], sets: Iterable[OperatorSetId], **more: object) -> AgentConfig:
-    """An agent's in these operator sets, which serves workflows in this process."""
+    """Build the settings of an in-process agent in the given operator sets. Keyword arguments override the defaults."""
     own = {
         "chain": chain,
         "bus": {},
@@ -44,7 +44,7 @@ def agent_settings(chain: Mapping[str, object], sets: Iterable[OperatorSetId], *
 
 
 def aggregator_settings(chain: Mapping[str, object], **more: object) -> AggregatorConfig:
-    """An aggregator's, without an API unless `more` has one."""
+    """Build the settings of an in-process aggregator. The API is disabled unless `api` is passed."""
     own = {"chain": chain, "bus": {}, "key": {"file": UNUSED}, "api": None}
     return AggregatorConfig.model_validate(own | more)
 
@@ -52,7 +52,7 @@ def aggregator_settings(chain: Mapping[str, object], **more: object) -> Aggregat
 def members_of(
     which: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
 ) -> list[Operator] | list[EcdsaOperator]:
-    """The rows of the operators with stake in the set."""
+    """Return the operator table rows of the operators that have stake in the operator set."""
     staked = [(own, (StakeWeight(stake),)) for own, stake in zip(keys, stakes, strict=True) if stake]
     if any(which in own.ecdsa for own, _ in staked):
         return [EcdsaOperator(own.account.address, own.ecdsa[which].address, weigh) for own, weigh in staked]

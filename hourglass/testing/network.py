@@ -1,7 +1,7 @@
-"""The whole network in one process: real agents and aggregators on the in-memory twins of bus and chain.
+"""In-memory test network: real agents and aggregators in one process, on a fake bus and a fake chain.
 
-For AVS developers' tests, and for this project's own: nothing is started, a run takes a fraction of a second, and
-the bus may drop, repeat and delay by a seed.
+No subprocess is started, so a test takes a fraction of a second. The fake bus can drop, duplicate and delay messages,
+driven by a random seed.
 
     async with memory_network(oracle) as network:
         execution = await network.execute(b"ETH/USD")
@@ -90,7 +90,10 @@ NO_WORKFLOW = WorkflowId(bytes(WORD_BYTES))
 
 @dataclass(slots=True)
 class MemoryNetwork:
-    """A running network. `agents` and `aggregators` are its tasks: cancel one to stop that node."""
+    """A running in-memory network, as yielded by `memory_network`.
+
+    `agents` and `aggregators` hold the nodes' asyncio tasks. Cancel a task to stop that node.
+    """
 
     ledger: Ledger
     hub: MemoryHub
@@ -100,27 +103,43 @@ class MemoryNetwork:
     agents: list[asyncio.Task[None]] = field(default_factory=list)
     aggregators: list[asyncio.Task[None]] = field(default_factory=list)
     agent_nodes: dict[Address, agent_node.AgentNode] = field(default_factory=dict)
-    """Agents by operator, once they accept requests."""
+    """The agents that are ready to accept requests, by operator address."""
     aggregator_nodes: list[aggregator_node.AggregatorNode] = field(default_factory=list)
-    """Aggregators in the order in which they started."""
+    """The running aggregators, in the order in which they started."""
     collector: str | None = None
     """The URL to which all nodes send traces."""
     _signers: list[Signer] = field(default_factory=list)
     _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
 
     async def execute(self, payload: bytes = b"") -> ExecutionId:
-        """Start an execution of the workflow."""
+        """Start an execution of the workflow.
+
+        Args:
+            payload: The execution's input, which handlers read as `ctx.payload`.
+
+        Returns:
+            The ID of the new execution.
+        """
         sender = TransactionSender(self.chain, ADMIN)
         receipt = await sender.send(ExecuteWorkflow(self.workflow_id, payload))
         (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
         return started.execution_id
 
     async def run_schedule(self, schedule: Schedule, span: timedelta) -> AsyncIterator[ExecutionId]:
-        """Create a schedule, and advance the clock through its occurrences in this time: yields each execution that it
-        starts.
+        """Create a schedule and fast-forward the chain's clock through the schedule's occurrences.
 
-        A month takes seconds: the clock advances when the caller asks for the next execution. If the last one still
-        runs, the schedule's `overlap` decides.
+        The clock advances each time the caller requests the next execution, so simulating a month takes seconds. If the
+        previous execution is still running, the schedule's `overlap` policy applies.
+
+        Args:
+            schedule: The schedule to create for the workflow.
+            span: How much chain time to simulate.
+
+        Yields:
+            The ID of each execution that the schedule starts.
+
+        Raises:
+            RuntimeError: The schedule could not start a due execution.
         """
         name = self.ledger.newest.state.workflows[self.workflow_id].definition.name
         schedules, sender = MemorySchedules(self.chain), TransactionSender(self.chain, ADMIN)
@@ -136,33 +155,46 @@ class MemoryNetwork:
                 await self.ended(before)
             ready = await schedules.prepare(Occurrence(stands.schedule, stands.next_at), ADMIN.address)
             if isinstance(ready, NotStarted):
-                raise RuntimeError(f"The schedule starts nothing: {ready.detail}.")
+                raise RuntimeError(f"The schedule could not start an execution: {ready.detail}.")
             for one in (await sender.send(ready)).events:
                 if isinstance(one.event, WorkflowExecutionStarted):
                     before = one.event.execution_id
                     yield before
 
     def _move_to(self, moment: int) -> None:
-        """Advance chain time to this moment."""
-        # A journal that was unused for hours only covers phases that begin after it has recorded the time again.
+        """Advance chain time to the given Unix timestamp, keeping the agents' journals fresh."""
+        # After hours of inactivity, a journal only permits signing for phases that start after its next heartbeat.
         self.ledger.advance(max(1, moment - 2 - self.ledger.head.timestamp))
         for signer in self._signers:
             signer.stay_alive(self.ledger.head.timestamp)
         self.ledger.advance(2)
 
     async def execute_after(self, awaited: AwaitedResult, result: object) -> ExecutionId:
-        """Start an execution as a schedule does when another workflow has this result.
+        """Start an execution as a schedule would when another workflow produces a result.
 
-        `awaited`: the value that `Workflow.after` returned.
+        Args:
+            awaited: The value that `Workflow.after` returned.
+            result: The other workflow's result.
+
+        Returns:
+            The ID of the new execution.
         """
         event = awaited.event(ADMIN.address, self.chain.state_machine)
         return await self._execute_for(event.emitter, event.topics, logged_data(encoded(result)))
 
     async def execute_on(self, emitter: Address | str, event: str, *arguments: Any) -> ExecutionId:
-        """Start an execution as a schedule does for an event: `execute_on(TOKEN, "Transfer(address,address,uint256)",
-        …)`.
+        """Emit a contract event and start an execution for the event, as an event schedule would.
 
-        Raises ValueError for wrong arguments.
+        Args:
+            emitter: The address of the contract that emits the event.
+            event: The event signature, such as `"Transfer(address,address,uint256)"`.
+            *arguments: The event's arguments.
+
+        Returns:
+            The ID of the new execution.
+
+        Raises:
+            ValueError: The arguments do not match the signature.
         """
         topics, data = abi_signatures.event(event).log(arguments)
         return await self._execute_for(address_in(emitter), topics, data)
@@ -173,15 +205,32 @@ class MemoryNetwork:
         return await self.execute(payload_of(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data)))
 
     def log(self, emitter: Address | str, event: str, *arguments: Any) -> None:
-        """Log another contract's event in a new block: `network.log(TOKEN, "Paid(address,uint256)", ALICE, 5)`.
+        """Emit a contract event in a new block: `network.log(TOKEN, "Paid(address,uint256)", ALICE, 5)`.
 
-        The first three arguments are indexed unless some are marked. Raises ValueError.
+        Args:
+            emitter: The address of the contract that emits the event.
+            event: The event signature. If no parameter is marked `indexed`, the first three are indexed.
+            *arguments: The event's arguments.
+
+        Raises:
+            ValueError: The arguments do not match the signature.
         """
         one = logged(emitter, event, *arguments)
         self.ledger.log(one.emitter, one.topics, one.data)
 
     async def ended(self, execution: ExecutionId, timeout_s: float = TIMEOUT_S) -> ExecutionView:
-        """Wait for the end of an execution. Raises TimeoutError with the execution's state."""
+        """Wait until an execution completes, fails or is cancelled.
+
+        Args:
+            execution: The execution ID.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The execution's final on-chain state.
+
+        Raises:
+            TimeoutError: The execution is still running. The message describes each phase's status.
+        """
         with self._telling(execution, timeout_s):
             async with asyncio.timeout(timeout_s):
                 while True:
@@ -191,9 +240,23 @@ class MemoryNetwork:
                     await asyncio.sleep(POLL_S)
 
     async def result(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
-        """Wait for the end of an execution, and return a phase's certified result. Raises ValueError if it has none."""
+        """Wait until an execution ends, then return the certified result of a phase.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase whose result to return.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The result, decoded to the phase's result type.
+
+        Raises:
+            ValueError: The execution ended without a result for the phase.
+            TimeoutError: The execution is still running.
+        """
         await self.ended(execution, timeout_s)
-        # From the event: the contract only stores the hash of a long result, and an empty result is a result, too.
+        # Read the result from the event: the contract stores only the hash of a long result, and an empty result is
+        # valid.
         completed = self._on_chain(execution, phase.index).completed
         if completed is None:
             raise ValueError(f"phase {phase.name!r} has no result. {self._stand(execution)}")
@@ -202,7 +265,16 @@ class MemoryNetwork:
     async def delivered(
         self, execution: ExecutionId, phase: Phase[Any], timeout_s: float = TIMEOUT_S
     ) -> None:
-        """Wait until the phase's consumer has acted on its result. Raises TimeoutError with the execution's state."""
+        """Wait until a phase's result has been delivered to the phase's consumer.
+
+        Args:
+            execution: The execution ID.
+            phase: A phase with `deliver_to`.
+            timeout_s: The maximum wait, in seconds.
+
+        Raises:
+            TimeoutError: The result was not delivered in time. The message describes each phase's status.
+        """
         with self._telling(execution, timeout_s):
             async with asyncio.timeout(timeout_s):
                 while not self._has_arrived(execution, phase.index):
@@ -213,11 +285,34 @@ class MemoryNetwork:
         return any((one.execution_id, one.phase_index) == (execution, phase) for one in given)
 
     def create_task(self, payload: bytes, operator_set: int = ONLY_SET, sla_s: int = 120) -> TaskHash:
-        """Create a plain task for one of the AVS's operator sets. Raises RevertedError if the mailbox refuses."""
+        """Create a TaskMailbox task.
+
+        Args:
+            payload: The task's input.
+            operator_set: The number of the AVS's operator set that executes the task.
+            sla_s: Seconds until the task expires.
+
+        Returns:
+            The task hash.
+
+        Raises:
+            RevertedError: The TaskMailbox reverted.
+        """
         return self.ledger.create_task(OperatorSetId(self.ledger.home.avs, operator_set), payload, sla_s)
 
     async def task_ended(self, task: TaskHash, timeout_s: float = TIMEOUT_S) -> TaskView:
-        """Wait for a task's result or its deadline. Raises TimeoutError."""
+        """Wait until a TaskMailbox task is verified or expires.
+
+        Args:
+            task: The hash that `create_task` returned.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The task's final state.
+
+        Raises:
+            TimeoutError: The task is still open.
+        """
         async with asyncio.timeout(timeout_s):
             while True:
                 view = await MemoryMailbox(self.chain).task(task)
@@ -226,14 +321,33 @@ class MemoryNetwork:
                 await asyncio.sleep(POLL_S)
 
     async def trigger(self, execution: ExecutionId, phase: Phase[Any], data: bytes = b"") -> None:
-        """Trigger a phase as a source. Raises RevertedError if the contract refuses."""
+        """Trigger a waiting conditional phase, acting as an authorized trigger source.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase to trigger.
+            data: The trigger data against which the contract evaluates the condition.
+
+        Raises:
+            RevertedError: The contract reverted, for example because the condition is not met.
+        """
         await TransactionSender(self.chain, ADMIN).send(Trigger(execution, phase.index, data))
 
     async def approve(
         self, execution: ExecutionId, phase: Phase[Any], *approvers: Address | str, value: int | None = None
     ) -> None:
-        """Trigger a phase as a source that brings these accounts' approvals, for which no keys are needed. `value`: the
-        price or value that the condition compares, if it does. Raises RevertedError if the contract refuses."""
+        """Trigger a waiting phase with simulated approvals. The approvers' private keys are not needed.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase whose condition requires approvals.
+            *approvers: The addresses of the approving accounts.
+            value: The price or value to compare, if the condition contains a comparison.
+
+        Raises:
+            ValueError: The phase has not started.
+            RevertedError: The contract reverted, for example because there are too few approvals.
+        """
         started = self._on_chain(execution, phase.index).started
         if started is None:
             raise ValueError(f"phase {phase.name!r} has not started")
@@ -251,11 +365,18 @@ class MemoryNetwork:
         await self.trigger(execution, phase, data)
 
     async def cancel(self, execution: ExecutionId) -> None:
-        """Cancel an execution as its initiator."""
+        """Cancel an execution, acting as its initiator.
+
+        Args:
+            execution: The execution ID.
+
+        Raises:
+            RevertedError: The execution is not running, or a schedule started it.
+        """
         await TransactionSender(self.chain, ADMIN).send(CancelExecution(execution))
 
     async def restart_aggregators(self) -> None:
-        """Replace all aggregators by new ones with the same keys and no memory."""
+        """Restart all aggregators. They keep their keys and lose their in-memory state."""
         for task in self.aggregators:
             task.cancel()
         await asyncio.gather(*self.aggregators, return_exceptions=True)
@@ -263,16 +384,33 @@ class MemoryNetwork:
         self.aggregators = [start() for start in self._aggregator_starts]
 
     def status(self, execution: ExecutionId, phase: int) -> PhaseStatus:
-        """A phase's latest status on-chain."""
+        """Return a phase's current on-chain status.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+        """
         return self._on_chain(execution, phase).status
 
     def attempt(self, execution: ExecutionId, phase: int) -> int:
-        """A phase's number of attempts."""
+        """Return how many attempts of a phase have started.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+        """
         started = self._on_chain(execution, phase).started
         return 0 if started is None else started.attempt
 
     def refusals(self, execution: ExecutionId) -> list[str]:
-        """The reason codes of operators' refusals, one per operator and reason."""
+        """Return the reason codes with which operators refused to sign for an execution.
+
+        Args:
+            execution: The execution ID.
+
+        Returns:
+            One entry per operator and reason code, in no particular order.
+        """
         said = {(refusal.operator, refusal.reason_code) for refusal in self._refused(execution)}
         return [code for _, code in said]
 
@@ -282,7 +420,15 @@ class MemoryNetwork:
                 yield message
 
     async def known(self, execution: ExecutionId, phase: int) -> dict[str, Any]:
-        """A phase in the first aggregator's status API; empty if that is not running or has no record of it."""
+        """Fetch a phase's entry from the first aggregator's status API.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+
+        Returns:
+            The JSON object for the phase. It is empty if no aggregator has started or the phase is not listed.
+        """
         if not self.aggregator_nodes:
             return {}
         url = f"http://127.0.0.1:{self.aggregator_nodes[0].port}/executions/0x{execution.hex()}"
@@ -296,7 +442,20 @@ class MemoryNetwork:
     async def certified(
         self, execution: ExecutionId, phase: PhaseIndex, tick: Tick, timeout_s: float = TIMEOUT_S
     ) -> CertifiedTick:
-        """Wait until a tick of a CONTINUOUS phase has its quorum. Raises TimeoutError with the execution's state."""
+        """Wait until a quorum has certified a tick of a CONTINUOUS phase.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+            tick: The tick number, starting at 1.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The certified tick, with its encoded value.
+
+        Raises:
+            TimeoutError: The tick was not certified in time. The message describes each phase's status.
+        """
         with self._telling(execution, timeout_s):
             async with asyncio.timeout(timeout_s):
                 while True:
@@ -312,7 +471,20 @@ class MemoryNetwork:
     async def streamed(
         self, execution: ExecutionId, phase: Phase[Latest[T]], tick: int = 1, timeout_s: float = TIMEOUT_S
     ) -> T:
-        """Wait for a stream's value of this tick. Raises TimeoutError with the execution's state."""
+        """Wait until a tick of a stream is certified, then return the tick's value.
+
+        Args:
+            execution: The execution ID.
+            phase: The stream's phase.
+            tick: The tick number, starting at 1.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The value, decoded to the phase's value type.
+
+        Raises:
+            TimeoutError: The tick was not certified in time. The message describes each phase's status.
+        """
         signed = await self.certified(execution, phase.index, Tick(tick), timeout_s)
         value: T = phase.value_type.decode(StreamValue.decode(signed.value).value)
         return value
@@ -322,7 +494,9 @@ class MemoryNetwork:
         try:
             yield
         except TimeoutError as error:
-            raise TimeoutError(f"Not within {timeout_s:.0f} s. {self._stand(execution)} {CLOCK}") from error
+            raise TimeoutError(
+                f"Timed out after {timeout_s:.0f} s. {self._stand(execution)} {CLOCK}"
+            ) from error
 
     def _stand(self, execution: ExecutionId) -> str:
         state = self.ledger.newest.state
@@ -338,7 +512,7 @@ class MemoryNetwork:
     def _published(self, stream: str, verb: str = "") -> Iterator[Message]:
         kept = self.hub.streams.get(stream)
         for stored in kept.messages if kept is not None else ():
-            # Checks the subject first: a week of ticks is thousands of messages, and this runs often.
+            # Filter by subject before decoding: a week of ticks is thousands of messages, and callers poll this method.
             if stored.subject.startswith(verb):
                 yield decode(stored.data)
 
@@ -358,18 +532,35 @@ async def memory_network(
     consumers: Mapping[Address | str, Act] | None = None,
     chain: Mapping[Address | str, Plays] | None = None,
 ) -> AsyncIterator[MemoryNetwork]:
-    """Start a network that serves this workflow; operators in `others`, by index, serve another one instead.
+    """Run a workflow on an in-memory network for the duration of an `async with` block.
 
-    `weights`: each operator's stake in every operator set; `stakes`: other weights for single sets, by their number, 0
-    for operators outside them. `ecdsa_sets`: the numbers of those that sign on ECDSA instead of BN254.
-    `tasks`: plain tasks are taken, too (`network.create_task`), by the workflow's `@workflow.task`. They are in any
-    case if that is all it has; then operator set 1 works them.
-    `collector`: where every node sends its traces, by OTLP over HTTP.
-    `consumers`: functions in place of the contracts of `deliver_to`, by address. Each is called with each result once,
-    and again later if it raises. Other contracts take everything.
-    `chain`: the other contracts that handlers read by `ctx.chain`, as `hourglass.testing.contract_answers` shows. Their
-    events are logged just before the network starts.
-    Raises ValueError for unknown operators, sets or consumers.
+        async with memory_network(oracle) as network:
+            execution = await network.execute(b"ETH/USD")
+            assert await network.result(execution, agree) == 4998
+
+    Args:
+        workflow: The workflow to register and serve.
+        weights: One stake weight per operator, used in every operator set.
+        aggregators: The number of aggregators.
+        others: Replacement workflows by operator index. Use them to simulate faulty operators.
+        faults: The probabilities with which the bus drops, duplicates and delays messages.
+        seed: The random seed for the bus's faults.
+        stakes: Weights that override `weights`, by operator set number. A weight of 0 excludes an operator from the
+            set.
+        ecdsa_sets: The numbers of the operator sets that sign with ECDSA instead of BN254.
+        tasks: Whether nodes also serve TaskMailbox tasks with the `@workflow.task` handler. Always enabled for a
+            workflow without phases, whose tasks run on operator set 1.
+        collector: The OTLP/HTTP endpoint to which every node sends traces.
+        consumers: Functions that mock the `deliver_to` contracts, by address. Each function is called once per result,
+            and retried if it raises. Consumers without a function accept every result.
+        chain: Mock contracts that handlers read through `ctx.chain`, in the format of
+            `hourglass.testing.contract_answers`. Their events are emitted just before the network starts.
+
+    Yields:
+        The running network.
+
+    Raises:
+        ValueError: An argument refers to an unknown operator, operator set or consumer.
     """
     tasks = tasks or workflow.has_only_tasks
     people = [new_account() for _ in weights]
@@ -408,7 +599,7 @@ async def memory_network(
         stack.push_async_callback(end_nodes, network)
         for index, mine in enumerate(keys):
             signer = Signer(stack.enter_context(Journal.open(folder / f"journal-{index}")), mine)
-            # It has new keys, so it can't have forgotten a signature.
+            # The keys are new, so the empty journal cannot be missing a signature.
             signer.stay_alive(ledger.head.timestamp)
             network._signers.append(signer)
             served = (others or {}).get(index, workflow)
@@ -435,10 +626,10 @@ def _check_named(
     stakes: Mapping[int, Sequence[int]],
     others: Mapping[int, Workflow],
 ) -> None:
-    """A misspelled name would make a test pass without testing anything."""
+    """Reject unknown operator sets and operator indices, since a typo could make a test pass without testing anything."""
     for number, members in stakes.items():
         if number not in sets:
-            raise ValueError(f"`stakes` names operator set {number}, but the workflow uses {sorted(sets)}")
+            raise ValueError(f"`stakes` contains operator set {number}, but the workflow uses {sorted(sets)}")
         if len(members) != operators:
             raise ValueError(f"`stakes` of set {number} has {len(members)} weights for {operators} operators")
     for index in range(operators):
@@ -446,7 +637,9 @@ def _check_named(
             raise ValueError(f"operator {index} has no stake in any operator set of the workflow: remove it")
     for index in others:
         if not 0 <= index < operators:
-            raise ValueError(f"`others` names operator {index}, but they are numbered 0 to {operators - 1}")
+            raise ValueError(
+                f"`others` contains operator {index}, but operators are numbered 0 to {operators - 1}"
+            )
 
 
 def _stand_of(
@@ -455,7 +648,10 @@ def _stand_of(
     refusals: Iterable[Refusal],
     undelivered: Mapping[int, str],
 ) -> str:
-    """Sentences for the reader of a failed test. `undelivered`: consumers' errors by phase."""
+    """Describe an execution's phases, refusals and delivery errors for a test failure message.
+
+    `undelivered` maps phase indices to the errors of their consumers.
+    """
     stand = {one.name: execution.phase(PhaseIndex(index)).status for index, one in enumerate(phases)}
     said = dict.fromkeys(
         f"{phases[one.slot.phase_index].name!r}: {one.reason_code}. {one.detail}".strip()
@@ -473,5 +669,5 @@ def _stand_of(
 
 UNLIMITED_WEI = 2**63
 ADMIN = Account(address_of(b"\x11" * WORD_BYTES), b"\x11" * WORD_BYTES)
-"""The ledger's admin, which registers and executes workflows."""
-CLOCK = "The chain's clock only advances by `network.ledger.advance(seconds)`."
+"""The fake chain's admin account, which registers and executes workflows."""
+CLOCK = "The chain's clock does not follow real time: call `network.ledger.advance(seconds)` to advance it."

@@ -1,4 +1,4 @@
-"""Nodes' keys and settings files on a development chain. The keys protect nothing."""
+"""Generates keys and settings files for nodes on a development chain. The keys are for testing only."""
 
 import secrets
 from collections.abc import Collection, Mapping, Sequence
@@ -18,7 +18,7 @@ from hourglass.testing.deployment import Deployment, OperatorRegistration, SetNa
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId
 
 LIGHT_SCRYPT_N = 2**4
-"""Fast, and insecure."""
+"""A deliberately low scrypt cost, which makes test keystores fast and insecure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +30,13 @@ class NodeFolder:
 
     @classmethod
     def make(cls, parent: Path, name: str, found_in: Path | None = None) -> "NodeFolder":
-        """Create it. By default the node finds its files where they are written."""
+        """Create a node's folder. `found_in` is the path as the node sees it, and defaults to the created folder."""
         folder = parent / name
         folder.mkdir(exist_ok=True)
         return cls(folder, found_in or folder)
 
     def write_secret(self, name: str, text: str) -> str:
-        """Write a file that only its owner can read; the node's path to it."""
+        """Write a file that only its owner can read, and return the path as the node sees it."""
         write_secret(self.written_in / name, text)
         return str(self.found_in / name)
 
@@ -54,13 +54,13 @@ class OperatorSecrets:
     account: Account
     stakes: Mapping[SetName, int]
     bls: Mapping[SetName, SecretKey]
-    """One per operator set, since a key can only be registered once."""
+    """One BLS key per operator set, since a key can be registered only once."""
     ecdsa: Mapping[SetName, Account]
-    """One per operator set that signs with ECDSA."""
+    """One key per operator set that signs with ECDSA."""
 
     @classmethod
     def generate(cls, stakes: Mapping[SetName, int], ecdsa_sets: Sequence[SetName] = ()) -> "OperatorSecrets":
-        """New keys for these sets."""
+        """Generate random keys for the operator sets in `stakes`."""
         bls = {
             which: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
             for which in stakes
@@ -70,13 +70,13 @@ class OperatorSecrets:
 
     @property
     def registration(self) -> OperatorRegistration:
-        """The registration for the contracts."""
+        """The data needed to register this operator on-chain."""
         weights = {which: (stake,) for which, stake in self.stakes.items()}
         ecdsa_keys = {which: account.address for which, account in self.ecdsa.items()}
         return OperatorRegistration(self.account.address, self.bls, weights, ecdsa_keys)
 
     def write(self, folder: NodeFolder, deployment: Deployment) -> dict[str, Any]:
-        """Write the keys into files; the agent's settings that name them."""
+        """Write the keys to files, and return the agent settings that refer to those files."""
         password = secrets.token_hex(16)
         password_file = folder.write_secret("password", password)
         sets: list[dict[str, Any]] = []
@@ -110,7 +110,7 @@ def _keystore(secret: SecretKey, password: str) -> str:
 def operator_keys(
     account: Account, sets: Sequence[OperatorSetId], ecdsa_sets: Collection[int]
 ) -> OperatorKeys:
-    """One key per set, since a key can only be registered once."""
+    """Generate one signing key per operator set, since a key can be registered only once."""
     return OperatorKeys(
         account,
         {one: new_bls_key() for one in sets if one.number not in ecdsa_sets},
@@ -119,5 +119,5 @@ def operator_keys(
 
 
 def new_bls_key() -> LocalBlsSigner:
-    """A new random key."""
+    """Return a signer with a new random BLS key."""
     return LocalBlsSigner(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)), default_backend())

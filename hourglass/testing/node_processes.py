@@ -16,27 +16,27 @@ from hourglass.testing.forked_nodes import ForkedNode
 READY_LINE = b"ready"
 READY_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 10.0
-"""The same limit as Docker's."""
+"""Seconds to wait between SIGTERM and SIGKILL, the same as Docker's default."""
 SETTINGS = "HOURGLASS_"
 """The prefix of variables that override a node's settings."""
 TRACEBACK = "HOURGLASS_TRACEBACK"
 LAST_WORDS = 2_000
-"""How many characters of a dead process's log are shown."""
+"""The number of trailing log characters to show when a node fails to start."""
 
 
 @dataclass(slots=True)
 class NodeProcess:
-    """A node in its own process. It ends with this process at the latest, but not by a terminal's Ctrl-C."""
+    """A node subprocess. The node is killed when the parent process exits, and does not receive the terminal's Ctrl-C."""
 
     name: str
     arguments: tuple[str, ...]
     log: Path
     process: ForkedNode | None = None
     announced: str = ""
-    """The text after `ready`: an aggregator's API port."""
+    """The text that the node printed after `ready`. For an aggregator, this is the API port."""
 
     async def start(self, environment: Mapping[str, str] | None = None) -> None:
-        """Start it, and wait for `ready`. Raises ConfigError with its last output if it ends."""
+        """Start the node and wait for its `ready` line. Raises ConfigError with the node's last output on failure."""
         wanted = NodeLaunch(self.arguments, {**_surroundings(), **(environment or {})}, os.getcwd())
         with self.log.open("ab") as log:
             starting = asyncio.create_task(ForkedNode.start(wanted, log))
@@ -58,24 +58,24 @@ class NodeProcess:
 
     @property
     def pid(self) -> int | None:
-        """Its process id, once started."""
+        """The node's process ID, or None before the node has started."""
         return None if self.process is None else self.process.pid
 
     @property
     def running(self) -> bool:
-        """Whether it runs."""
+        """Whether the node's process is running."""
         return self.process is not None and self.process.returncode is None
 
     async def stop(self, at_once: bool = False) -> None:
-        """SIGTERM, then SIGKILL after a time limit or if this is cancelled.
+        """Stop the node with SIGTERM, and send SIGKILL on timeout or cancellation.
 
-        `at_once`: sends two signals, so that it does not finish its work.
+        With `at_once`, a second signal makes the node exit without draining its work.
         """
         if self.process is None or not self.running:
             return
         self.process.send_signal(signal.SIGTERM)
         if at_once:
-            # A different signal, since a process may receive two equal ones as one.
+            # Use a different signal, since the OS may coalesce two identical signals.
             self.process.send_signal(signal.SIGINT)
         try:
             with suppress(TimeoutError):
@@ -85,7 +85,7 @@ class NodeProcess:
             await self.kill()
 
     async def kill(self) -> None:
-        """SIGKILL, like a power cut."""
+        """Kill the node with SIGKILL, simulating a crash."""
         if self.process is not None and self.running:
             self.process.send_signal(signal.SIGKILL)
             await self.process.wait()
@@ -108,7 +108,7 @@ def start_failure(name: str, log: str) -> ConfigError:
 
 
 def _surroundings() -> dict[str, str]:
-    """This process's environment without settings for the user's own node: these nodes have their own files."""
+    """Return the current environment without `HOURGLASS_*` overrides, which are meant for the user's own node."""
     return {
         name: value
         for name, value in os.environ.items()

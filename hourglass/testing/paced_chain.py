@@ -1,4 +1,4 @@
-"""Blocks at a fixed pace on the event loop's clock, for tests and benchmarks of followers on virtual time."""
+"""Fake chain that produces blocks at a fixed interval of event loop time, for testing and benchmarking chain followers."""
 
 import asyncio
 from collections import Counter
@@ -32,7 +32,7 @@ class PacedChain:
     start_time: int = 0
     """The timestamp of block `start`."""
     late_s: tuple[float, float] = (0.0, 0.0)
-    """The range of delays until a block appears. The longest must be shorter than a block."""
+    """The minimum and maximum delay before a block becomes visible. The maximum must be less than the block time."""
     round_trip_s: float = 0.0
     has_event: Callable[[int, int], bool] = lambda _number, _fork: False
     max_range: float = float("inf")
@@ -66,22 +66,22 @@ class PacedChain:
         return tuple(PacedEvent(BlockNumber(number), self._hash(number)) for number in found)
 
     async def head(self) -> Block:
-        """See `Followed`."""
+        """Return the head block after the simulated round trip."""
         return await self._answer("head", lambda: self.header(self.newest))
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """See `Followed`."""
+        """Return the block with the given number, or None if the block is not yet visible."""
         return await self._answer("block", lambda: self.header(number) if number <= self.newest else None)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[PacedEvent, ...]:
-        """See `Followed`."""
+        """Return the events in a block range. Raises ChainError if the range exceeds `max_range`."""
         events = await self._answer("events", lambda: self.events_in(first, last))
         if last - first + 1 > self.max_range:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"The limit is {self.max_range} blocks.")
         return events
 
     async def events_of(self, block: Block) -> tuple[PacedEvent, ...]:
-        """See `Followed`."""
+        """Return the events of the given block. Raises ChainError if the block was reorged out."""
         number = block.number
         header, events = await self._answer(
             "events", lambda: (self.header(number), self.events_in(number, number))

@@ -1,7 +1,7 @@
-"""An HTTP server that replays prices, with different noise for each operator.
+"""Mock HTTP price source that replays a price series, with different noise for each operator.
 
-It replaces real feeds in the demo, and says so in every answer; a real URL works the same way. For a network on other
-hosts: `python -m hourglass.testing.price_feed PORT`.
+The demo uses this server instead of a real price source, and every response is labelled as replayed. To serve a network
+on other hosts, run `python -m hourglass.testing.price_feed PORT`.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from aiohttp import web
 
 SERIES_CENTS = (499_812, 500_140, 500_455, 500_120, 499_930, 501_015)
 DEAR_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
-"""Always above 5,000 dollars, so that the example's condition holds."""
+"""A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
 NOISE_CENTS = 75
 
 
@@ -22,7 +22,7 @@ NOISE_CENTS = 75
 async def serve_prices(
     seed: int, series: Sequence[int] = SERIES_CENTS, host: str = "127.0.0.1", port: int = 0
 ) -> AsyncIterator[str]:
-    """Serve prices while the context lasts. Gives the base URL, to which the operator's name is appended."""
+    """Serve prices for the duration of the context. Yields the base URL, to which each operator appends its name."""
     asked: dict[str, int] = {}
 
     async def price(request: web.Request) -> web.Response:

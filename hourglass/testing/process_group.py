@@ -1,10 +1,10 @@
-"""A process group that always ends with this process, even by SIGKILL.
+"""A process group that is killed when the current process exits, even after SIGKILL.
 
-Its first member is a shell that reads from a pipe, whose other end only this process holds. When this process ends, the
-system closes the pipe, and the shell kills the whole group. A process that is just being started can't escape: it holds
-a copy of the pipe's end until it is in the group and runs its own program.
+The group leader is a shell that reads from a pipe whose write end only the current process holds. When the current
+process exits, the OS closes the pipe and the shell kills the group. A child that is still starting cannot escape: the
+child holds a copy of the write end until it has joined the group and called exec.
 
-A terminal's Ctrl-C does not reach the group, so that this process can end its children in order.
+A terminal's Ctrl-C does not reach the group, so the current process can shut down its children in order.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ class _Group:
     id: int
     """The id of the group and its shell."""
     held: int
-    """The pipe's end that keeps the group alive."""
+    """The write end of the pipe. Closing this descriptor kills the group."""
 
     @classmethod
     def start(cls) -> "_Group":
@@ -40,7 +40,7 @@ class _Group:
             os.close(read)
 
     def has_ended(self) -> bool:
-        """True only once, as the system then forgets the process."""
+        """Return True if the group's shell has exited. This reaps the shell, so do not call again after True."""
         return os.waitpid(self.id, os.WNOHANG) != (0, 0)
 
     def end(self) -> None:
@@ -54,7 +54,7 @@ _ONE_AT_A_TIME = threading.Lock()
 
 
 def group_of_this_process() -> int:
-    """The id of the group, to start processes with `process_group=group_of_this_process()`. Raises OSError."""
+    """Return the ID of the group for child processes, to pass as `process_group=`. Raises OSError on failure."""
     with _ONE_AT_A_TIME:
         if _GROUPS and _GROUPS[-1].has_ended():
             os.close(_GROUPS.pop().held)
@@ -64,7 +64,7 @@ def group_of_this_process() -> int:
 
 
 async def end_process(process: asyncio.subprocess.Process) -> None:
-    """SIGTERM, then SIGKILL after a time limit."""
+    """Stop a process with SIGTERM, and send SIGKILL if it does not exit in time."""
     if process.returncode is None:
         with suppress(ProcessLookupError):
             process.terminate()
@@ -82,7 +82,7 @@ def _end() -> None:
 
 
 def _let_go() -> None:
-    """Called in forked processes, which may live longer than this one."""
+    """Close the inherited pipe in a forked child, which could otherwise keep the group alive after the parent exits."""
     while _GROUPS:
         os.close(_GROUPS.pop().held)
     _ONE_AT_A_TIME.release()

@@ -1,9 +1,10 @@
-"""A network for nodes that are started one by one, on other hosts, in containers or on this machine: its contracts on a
-development chain, and each node's files in a folder of its own, as they belong into the /etc/hourglass of its host.
+"""Prepares a test network whose nodes are started separately: on other hosts, in containers or on this machine.
 
-    user/ …                network.yaml: what the `hourglass` command needs
-    operator-1/ …          agent.yaml, its keys, and its way onto the bus; state/ is for its journal
-    aggregator-1/ …        aggregator.yaml, the same
+The contracts are deployed to a development chain. Each node gets a folder to install as /etc/hourglass on its host.
+
+    user/                  network.yaml for the `hourglass` command
+    operator-1/            agent.yaml, keys, bus credentials, and state/ for the journal
+    aggregator-1/          aggregator.yaml, key and bus credentials
     bus/servers/<name>/    a NATS server's settings, certificate and users
 """
 
@@ -35,7 +36,7 @@ SERVERS_IN = Path("/etc/nats")
 STATE_IN = Path("/var/lib/hourglass")
 BUS = "bus"
 API_PORT = 9000
-"""The port on which the images listen. On one machine aggregators have this and the next ones."""
+"""The API port of the container images. On a single machine, aggregators use consecutive ports starting here."""
 AGENTS_PORT = 9100
 """The port of the first agent's API on one machine."""
 OBSERVER = "observer-console"
@@ -43,37 +44,37 @@ OBSERVER = "observer-console"
 
 @dataclass(frozen=True, slots=True)
 class WrittenPlan:
-    """The network to write."""
+    """The configuration from which `write_network` generates a network's files."""
 
     stakes: tuple[int, ...]
     """The stakes of operator-1, operator-2, …, the same in every operator set."""
     aggregators: int
     workflows: tuple[str, ...]
-    """The workflows, as the agents find them."""
+    """The workflow references for the agents' `workflows` setting."""
     operator_sets: tuple[SetName, ...]
     rpc_url: str
-    """The chain's URL, as the nodes reach it."""
+    """The chain's RPC URL as seen from the nodes."""
     bus: tuple[Server, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
     """The handlers' environment; {name} becomes the operator's name."""
     leaves: Mapping[Server, tuple[str, ...]] = field(default_factory=dict)
-    """Sites with their own server, and the names of their operators."""
+    """NATS leaf servers, each with the names of the operators that connect through it."""
     console_token: str | None = None
-    """The access token of the aggregators' web consoles. Without one other hosts can't open them."""
+    """The access token of the aggregators' web consoles. Without a token, other hosts cannot open the consoles."""
     on_one_machine: bool = False
-    """All nodes run on this machine, and find their files where they are written."""
+    """Whether all nodes run on this machine and read their files from the output folder."""
 
 
 @dataclass(frozen=True, slots=True)
 class WrittenNetwork:
-    """The written network."""
+    """The folder, contracts and node accounts that `write_network` created."""
 
     folder: Path
     deployment: Deployment
     operators: Mapping[str, Address]
-    """The nodes' accounts, by the nodes' names."""
+    """The operators' addresses, by node name."""
     aggregators: Mapping[str, Address]
-    """The nodes' accounts, by the nodes' names."""
+    """The aggregators' addresses, by node name."""
 
 
 async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path) -> WrittenNetwork:
@@ -128,7 +129,7 @@ class _Writer:
     plan: WrittenPlan
     network: WrittenNetwork
     chain: Mapping[str, Any]
-    """The `chain` settings of all."""
+    """The `chain` settings that all nodes share."""
 
     def write_operator(self, name: str, keys: OperatorSecrets) -> None:
         """Write an agent's folder, with a writable folder for its journal."""
@@ -187,11 +188,13 @@ class _Writer:
         return NodeFolder.make(self.network.folder, name, found_in)
 
     def _api(self, first_port: int, nodes: Iterable[str], name: str) -> dict[str, Any]:
-        """A port of its own for each node of a machine."""
+        """Return API settings with a distinct port per node if all nodes share a machine, and no settings otherwise."""
         return {"api": {"port": first_port + list(nodes).index(name)}} if self.plan.on_one_machine else {}
 
     def _bus(self, node: NodeFolder, name: str) -> dict[str, Any]:
-        """Write the node's bus credentials into its folder, unless it finds them where they are; its `bus` settings."""
+        """Return a node's `bus` settings. For a node on another host, also move the bus credentials into the node's
+        folder.
+        """
         written = self.network.folder / BUS / "nodes" / name
         for file in () if self.plan.on_one_machine else (SEED, AUTHORITY):
             shutil.move(written / file, node.written_in / file)
@@ -200,6 +203,6 @@ class _Writer:
 
 
 def give_to(folder: Path, owner: int) -> None:
-    """Make this user, who runs the nodes, the owner of the folder and its files."""
+    """Recursively change the folder's owner and group to the ID under which the nodes run."""
     for path in (folder, *folder.rglob("*")):
         os.chown(path, owner, owner)

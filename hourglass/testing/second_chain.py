@@ -1,4 +1,6 @@
-"""A second local chain, with the operator tables of the first: as EigenLayer brings the same tables to every chain."""
+"""Starts a local destination chain with a copy of the source chain's operator tables, mimicking EigenLayer's table
+transport.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,16 +18,16 @@ THRESHOLD = 6_667
 
 @dataclass(frozen=True, slots=True)
 class SecondChain:
-    """The chain, and what connects it with the first."""
+    """A local destination chain and the contracts that carry cross-chain reports to it."""
 
     anvil: Anvil
     reports: Address
-    """`Reports`, on the first chain."""
+    """The address of the `Reports` contract on the source chain."""
     deliveries: Address
-    """`RemoteDeliveries`, on this one."""
+    """The address of the `RemoteDeliveries` contract on the destination chain."""
 
     def settings(self) -> dict[str, Any]:
-        """How aggregators and commands reach it."""
+        """Return the `chains` entry with which aggregators and CLI commands connect to the destination chain."""
         named = OtherChainConfig(
             chain_id=self.anvil.chain_id,
             rpc_url=self.anvil.rpc_url,
@@ -36,7 +38,7 @@ class SecondChain:
         return named.model_dump(mode="json", exclude_defaults=True)
 
     def watched(self) -> dict[str, Any]:
-        """How agents do, which pay nothing."""
+        """Return the `chains` entry for agents, which only read the destination chain and need no budget."""
         named = self.settings()
         return {name: value for name, value in named.items() if name in WatchedChainConfig.model_fields}
 
@@ -45,9 +47,10 @@ class SecondChain:
 async def second_chain(
     first: Anvil, deployment: Deployment, operator_set: SetName, is_ecdsa: bool
 ) -> AsyncIterator[SecondChain]:
-    """Start it, with all that the first one holds now, and deploy what brings results there.
+    """Start a destination chain from a copy of the source chain's state, and deploy the cross-chain contracts.
 
-    Contracts that are on both have the same address. `operator_set`: whose signatures count on the second chain.
+    Copied contracts have the same address on both chains. The destination chain accepts reports signed by
+    `operator_set`.
     """
     script = await DeploymentScript.by(first, deployment.admin)
     reports = script.deploy("Reports", str(deployment.state_machine), str(deployment.deliveries))

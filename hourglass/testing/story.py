@@ -1,11 +1,13 @@
-"""What happens on a local chain for a service to react to: a project's `story.py`, which `hourglass dev` plays.
+"""API for a project's `story.py`, a scenario script that `hourglass dev` runs against the local chain.
+
+The script sends transactions to which the service reacts:
 
     async def play(chain: LocalChain) -> None:
         chain.say("Somebody empties the vault.")
         await chain.send(VAULT, "withdraw(uint256)", 15, sender=3)
         await chain.until(VAULT, "paused()(bool)")
 
-It may have `prepare`, too, which is called before the service starts.
+The script may also define `prepare`, which is called before the service starts.
 """
 
 import asyncio
@@ -27,26 +29,51 @@ PATIENCE_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class LocalChain:
-    """A local chain with funded accounts. The first one owns the project's contracts."""
+    """A local chain with funded accounts, as passed to a project's `story.py`.
+
+    The first account owns the project's contracts.
+
+        async def play(chain: LocalChain) -> None:
+            await chain.send(VAULT, "withdraw(uint256)", 15, sender=3)
+            await chain.until(VAULT, "paused()(bool)")
+    """
 
     rpc: Requests
     accounts: tuple[Address, ...]
     say: Callable[[str], None]
     """Prints a message for the user."""
     block_s: int = 0
-    """Seconds between blocks, rounded up, since stories pass it to contracts; 0: each transaction has one at once."""
+    """The block time in seconds, rounded up so that scripts can pass it to contracts. 0 means that each transaction is
+    mined immediately.
+    """
 
     @classmethod
     def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> "LocalChain":
-        """The chain of a local network."""
+        """Create a `LocalChain` for a running anvil.
+
+        Args:
+            anvil: The local network's anvil.
+            say: The function that prints messages for the user.
+        """
         return cls(anvil.rpc, tuple(one.address for one in anvil.accounts), say, ceil(anvil.block_s))
 
     async def send(
         self, to: Address, function: str = "", *arguments: Any, sender: int = 0, wei: int = 0
     ) -> None:
-        """Send a transaction from one of the accounts: `send(TOKEN, "transfer(address,uint256)", friend, 5, sender=2)`.
+        """Send a transaction and wait until it is mined.
 
-        `send(VAULT, wei=10**18)` sends ether alone. Raises ContractError if the contract refuses.
+        For example, `send(TOKEN, "transfer(address,uint256)", friend, 5, sender=2)` calls a function, and `send(VAULT,
+        wei=10**18)` only transfers ether.
+
+        Args:
+            to: The recipient's address.
+            function: The function signature. Leave it empty for an ether transfer.
+            *arguments: The function's arguments.
+            sender: The index of the sending account in `accounts`.
+            wei: The amount of ether to send, in wei.
+
+        Raises:
+            ContractError: The transaction reverted or was rejected.
         """
         transaction = {
             "from": str(self.accounts[sender]),
@@ -61,14 +88,39 @@ class LocalChain:
             raise ContractError(f"{to} refuses {function or 'ether'}")
 
     async def call(self, to: Address, function: str, *arguments: Any) -> Any:
-        """Call a contract, with the return value of `ctx.chain.call`. Raises ContractError if it refuses."""
+        """Call a contract function at the latest block, without sending a transaction.
+
+        Args:
+            to: The contract's address.
+            function: The signature with return types, such as `"balanceOf(address)(uint256)"`.
+            *arguments: The function's arguments.
+
+        Returns:
+            The return value, decoded in the same way as by `ctx.chain.call`.
+
+        Raises:
+            ContractError: The call reverted.
+        """
         asked = parsed(function)
         call = {"to": str(to), "data": "0x" + asked.calldata(arguments).hex()}
         answer = await self._asked("eth_call", call, "latest")
         return asked.answer(bytes.fromhex(answer[2:]))
 
     async def until(self, to: Address, function: str, *arguments: Any) -> Any:
-        """Wait until a contract returns True or a non-zero number, and return that. Raises TimeoutError."""
+        """Poll a contract function until it returns a truthy value, such as True or a non-zero number.
+
+        Args:
+            to: The contract's address.
+            function: The signature with return types, such as `"paused()(bool)"`.
+            *arguments: The function's arguments.
+
+        Returns:
+            The first truthy return value.
+
+        Raises:
+            TimeoutError: No truthy value was returned within 120 seconds.
+            ContractError: The call reverted.
+        """
         async with asyncio.timeout(PATIENCE_S):
             while not (answer := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
@@ -82,5 +134,13 @@ class LocalChain:
 
 
 def calldata(function: str, *arguments: Any) -> bytes:
-    """Encode a call that a contract will make later."""
+    """ABI-encode a function call, for example to pass to a contract that makes the call later.
+
+    Args:
+        function: The function signature, such as `"transfer(address,uint256)"`.
+        *arguments: The function's arguments.
+
+    Returns:
+        The selector followed by the encoded arguments.
+    """
     return parsed(function).calldata(arguments)

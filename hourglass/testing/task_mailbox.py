@@ -16,16 +16,16 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, O
 MAILBOX = "TaskMailbox"
 TWO_THIRDS = BasisPoints(6_667)
 NONE, STAKE_PROPORTION_THRESHOLD = 0, 1
-"""`ConsensusType`."""
+"""Values of the TaskMailbox's `ConsensusType` enum."""
 
 
 @dataclass(frozen=True, slots=True)
 class TaskTerms:
-    """The terms of an operator set's tasks."""
+    """The TaskMailbox configuration of an operator set."""
 
     sla_s: int = 120
     threshold: BasisPoints | None = TWO_THIRDS
-    """The required share of stake. None: any valid certificate."""
+    """The share of stake that must sign. None accepts any valid certificate."""
     curve: CurveType = CurveType.BN254
     fee: int = 0
     """The price of a task, in units of the fee token."""
@@ -45,9 +45,9 @@ class TaskTerms:
 async def deploy_mailbox(
     chain: DevelopmentChain, deployment: Deployment, terms: dict[OperatorSetId, TaskTerms]
 ) -> Address:
-    """Deploy a mailbox for the deployment's operator tables with these operator sets; its address.
+    """Deploy a TaskMailbox, configure the given operator sets, and return the contract's address.
 
-    Raises ChainError(TRANSACTION_REVERTED) with the failed step.
+    Raises ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     script = await DeploymentScript.by(chain, deployment.admin)
     mailbox = script.deploy(MAILBOX, str(deployment.operator_table), str(deployment.ecdsa_table))
@@ -70,7 +70,9 @@ async def create_task(
     payload: bytes,
     refund_collector: Address = ZERO_ADDRESS,
 ) -> TaskHash:
-    """Create a task from the sender's account; its hash. Raises RevertedError if the mailbox refuses."""
+    """Create a task from the sender's account and return the task hash. Raises RevertedError if the TaskMailbox
+    reverts.
+    """
     which = (str(operator_set.avs), operator_set.number)
     data = load_contract(MAILBOX).call("createTask", (str(refund_collector), which, payload))
     receipt = await sender.send(CallContract(mailbox.address, data))

@@ -1,12 +1,12 @@
-"""An event loop on virtual time: waiting takes no real time, and a seed decides the order of tasks.
+"""Deterministic asyncio event loop with virtual time: sleeping takes no real time, and a seed determines task order.
 
-`loop.time()`, `asyncio.sleep`, `asyncio.timeout` and `call_later` use the loop's own time, so no clock parameter is
-needed. The time jumps to the next timer as soon as nothing else is ready. Ready callbacks run in an order drawn from
-the seed, since programs must not rely on asyncio's. Threads (`asyncio.to_thread`) run inside the loop, with a random
-delay from the seed, so that runs can be repeated.
+`loop.time()`, `asyncio.sleep`, `asyncio.timeout` and `call_later` all use the loop's clock, so code under test needs no
+clock parameter. The clock jumps to the next timer when no callback is ready. Ready callbacks are shuffled by the seed,
+since programs must not rely on asyncio's order. Work passed to `asyncio.to_thread` runs on the loop's thread after a
+seeded delay, which keeps runs reproducible.
 
-Sockets, subprocesses and signals are not available. Waiting for one raises `DeadlockError`, as nothing is ready and no
-timer is set. So does a task that never waits.
+Sockets, subprocesses and signals are not supported. The loop raises `DeadlockError` if nothing is ready and no timer is
+set, or if a task spins without letting time advance.
 """
 
 import asyncio
@@ -22,15 +22,18 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 THREAD_S = 0.002
-"""The longest delay of work that would run in a thread."""
+"""The maximum simulated delay of work that would normally run in a thread."""
 
 
 MAX_TURNS = 100_000
-"""The most loop iterations at one moment: a thousand times as many as in a busy network."""
+"""The maximum number of loop iterations without the clock advancing. A busy network needs about a thousandth of this.
+"""
 
 
 class DeadlockError(RuntimeError):
-    """No more progress is possible: every task waits for ever, or one never lets time pass."""
+    """The simulation cannot progress: either every task is blocked forever, or a task spins without letting time
+    advance.
+    """
 
 
 class SimulatedTask(asyncio.Task[T]):
@@ -70,7 +73,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return future
 
     def jump(self, timeout_s: float | None) -> None:
-        """Jump to the next timer, as nothing is ready."""
+        """Advance the clock to the next timer. Called when no callback is ready."""
         if timeout_s is None:
             raise DeadlockError("Nothing is ready, and no timer is set.")
         self._turns = 0
@@ -80,16 +83,18 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self._run_nothing_early()
 
     def _run_nothing_early(self) -> None:
-        # asyncio runs timers within the clock's resolution at once. Two that wait for the same moment could otherwise
-        # loop just before it.
+        # asyncio fires a timer early if it is within the clock's resolution. Minimize the resolution, or two tasks that
+        # wait for the same instant could spin just before it.
         self._clock_resolution = ulp(self._now)
 
     def _run_once(self) -> None:
         self._turns += 1
         if self._turns > MAX_TURNS:
             self._turns = 0
-            raise DeadlockError(f"A task never waits, at {self._now:.3f} s.")
-        # asyncio runs ready callbacks in order, on which programs must not rely.
+            raise DeadlockError(
+                f"A task is spinning without letting virtual time advance, at {self._now:.3f} s."
+            )
+        # Shuffle the ready callbacks, since programs must not rely on asyncio's FIFO order.
         ready = self._ready  # type: ignore[attr-defined]
         if len(ready) > 1:
             shuffled = list(ready)
@@ -109,7 +114,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
 
 
 def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
-    """A thread can't be cancelled: its work is done even if nobody waits for the result."""
+    """Run the function and resolve the future. Like a real thread, the function runs even if the future was cancelled."""
     try:
         outcome = func(*args)
     except Exception as error:
@@ -121,7 +126,7 @@ def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tu
 
 
 class _NoSelector(selectors.SelectSelector):
-    """Watches only what the loop itself needs, and makes the loop jump instead of wait."""
+    """Selector that advances the virtual clock instead of blocking, and never reports I/O."""
 
     def __init__(self, loop: VirtualTimeLoop) -> None:
         super().__init__()
@@ -134,9 +139,9 @@ class _NoSelector(selectors.SelectSelector):
 
 
 def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
-    """Run to the end on virtual time, like `asyncio.run`. The seed decides every order.
+    """Run `main` to completion on virtual time, like `asyncio.run`. The seed determines the scheduling order.
 
-    Raises DeadlockError, and anything that `main` raises.
+    Raises DeadlockError if the simulation cannot progress, and propagates exceptions from `main`.
     """
     loop = VirtualTimeLoop(seed)
     try:
