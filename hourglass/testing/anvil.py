@@ -110,10 +110,10 @@ class _Process:
     drain: asyncio.Task[None]
 
     @classmethod
-    async def begin(cls, arguments: tuple[str, ...], *where: str) -> "_Process":
+    async def begin(cls, arguments: tuple[str, ...], *extra_arguments: str) -> "_Process":
         handle = await asyncio.create_subprocess_exec(
             *arguments,
-            *where,
+            *extra_arguments,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
@@ -162,8 +162,8 @@ def find_anvil() -> str:
     PATH, and the cache. Raises ConfigError if installation fails, or if the `node_modules` copy belongs to another
     user.
     """
-    named = os.environ.get("HOURGLASS_ANVIL")
-    return named or next(_from_npm(), None) or shutil.which("anvil") or cached_anvil()
+    configured = os.environ.get("HOURGLASS_ANVIL")
+    return configured or next(_from_npm(), None) or shutil.which("anvil") or cached_anvil()
 
 
 def _from_npm() -> Iterator[str]:
@@ -239,10 +239,10 @@ def _install(npm: str, package: str, project: Path) -> None:
 
 def _project(package: str) -> dict[str, Any]:
     """Return the project files for `npm ci`. The files name no registry, so npm uses the user's configured registry."""
-    wanted = {"name": "hourglass-local-chain", "dependencies": {package: VERSION}}
+    manifest = {"name": "hourglass-local-chain", "dependencies": {package: VERSION}}
     pinned = {"version": VERSION, "integrity": INTEGRITY[package]}
-    lock = {"lockfileVersion": 3, "packages": {"": wanted, f"node_modules/{package}": pinned}}
-    return {"package.json": wanted, "package-lock.json": wanted | lock}
+    lock = {"lockfileVersion": 3, "packages": {"": manifest, f"node_modules/{package}": pinned}}
+    return {"package.json": manifest, "package-lock.json": manifest | lock}
 
 
 def _package() -> str:
@@ -259,5 +259,5 @@ def _package() -> str:
 
 
 def _cache_folder() -> Path:
-    usual = "Library/Caches" if sys.platform == "darwin" else ".cache"
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / usual) / "hourglass"
+    default_folder = "Library/Caches" if sys.platform == "darwin" else ".cache"
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / default_folder) / "hourglass"

@@ -77,8 +77,8 @@ class OperatorSetMember:
 
 MEMBERS: Mapping[OperatorSetId, tuple[OperatorSetMember, ...]] = {
     HOME: tuple(
-        OperatorSetMember(who, key, (weight,))
-        for who, key, weight in zip(OPERATORS, KEYS, WEIGHTS, strict=True)
+        OperatorSetMember(operator, key, (weight,))
+        for operator, key, weight in zip(OPERATORS, KEYS, WEIGHTS, strict=True)
     ),
     OTHER: (OperatorSetMember(OPERATORS[0], SecretKey(8_000), (1,)),),
     FOREIGN: (
@@ -171,9 +171,9 @@ def certified(
     slot = Slot(chain.chain_id, chain.state_machine, execution, phase, view.attempt, Tick(0), round)
     message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
     digest = certificate_digest(view.reference_timestamp, message)
-    keys = {one.operator: one.key for one in MEMBERS[view.operator_set]}
+    keys = {member.operator: member.key for member in MEMBERS[view.operator_set]}
     chosen = [table.operators[index].address for index in signers or range(len(table.operators))]
-    signatures = {who: sign(keys[who], digest, default_backend()) for who in chosen}
+    signatures = {operator: sign(keys[operator], digest, default_backend()) for operator in chosen}
     certificate = certify(table, message, signatures, default_backend())
     return SubmitPhaseResult(execution, phase, round, result, certificate)
 
@@ -185,8 +185,8 @@ def rows(
     members = MEMBERS[operator_set]
     keys = [member.key.public_key(default_backend()) for member in members]
     return tuple(
-        Operator(member.operator, key.g1, key.g2, tuple(map(StakeWeight, weighs)))
-        for member, key, weighs in zip(
+        Operator(member.operator, key.g1, key.g2, tuple(map(StakeWeight, member_weights)))
+        for member, key, member_weights in zip(
             members, keys, weights or [member.weights for member in members], strict=True
         )
     )
@@ -205,8 +205,8 @@ def registrations() -> list[OperatorRegistration]:
 async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnderTest]:
     """Yield a `ChainUnderTest` backed by the in-memory fake."""
     admin = Account(address_of(b"\x11" * 32), b"\x11" * 32)
-    home = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
-    ledger = kind(home, (STRANGER.address,))
+    settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
+    ledger = kind(settings, (STRANGER.address,))
     for operator_set in MEMBERS:
         ledger.publish_table(operator_set, rows(operator_set))
 
@@ -222,8 +222,10 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
     async def reorg(depth: int) -> None:
         ledger.reorg(depth)
 
-    async def publish(which: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int) -> None:
-        ledger.publish_table(which, rows(which, weights), staleness_s)
+    async def publish(
+        operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int
+    ) -> None:
+        ledger.publish_table(operator_set, rows(operator_set, weights), staleness_s)
 
     async def log(topics: Sequence[bytes], data: bytes) -> Address:
         emitter = Address(b"\xee" * 20)
@@ -231,7 +233,7 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
         return emitter
 
     chain = MemoryChain(ledger)
-    yield ChainUnderTest(chain, admin, home.avs, advance, hold_blocks, mine, reorg, publish, log)
+    yield ChainUnderTest(chain, admin, settings.avs, advance, hold_blocks, mine, reorg, publish, log)
 
 
 @asynccontextmanager
@@ -243,9 +245,13 @@ async def chain_with_contracts(
         rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
     )
 
-    async def publish(which: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int) -> None:
-        weighed = {one.operator: row for one, row in zip(MEMBERS[which], weights, strict=True)}
-        await republish(anvil, deployed, which, weighed, staleness_s)
+    async def publish(
+        operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int
+    ) -> None:
+        weights_by_operator = {
+            member.operator: row for member, row in zip(MEMBERS[operator_set], weights, strict=True)
+        }
+        await republish(anvil, deployed, operator_set, weights_by_operator, staleness_s)
 
     async with EvmChain.connect(config) as chain:
         yield ChainUnderTest(

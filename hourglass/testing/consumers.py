@@ -37,31 +37,31 @@ class StubConsumer:
 
     def judge(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
         """Pass a new result to the function. Raises ConsumerReverted if the function raises."""
-        which = certified.execution_id, certified.phase_index
-        if which in self._taken:
+        result_key = certified.execution_id, certified.phase_index
+        if result_key in self._taken:
             return
         value = self.phases[certified.phase_index].result_type.decode(certified.result)
         try:
             self.act(DeliveredResult(value, certified))
         except Exception as error:
             raise ConsumerReverted.saying(f"{type(error).__name__}: {error}") from error
-        self._taken.add(which)
+        self._taken.add(result_key)
 
 
-def consumers_of(workflow: Workflow, played: Mapping[Address | str, Act]) -> dict[Address, MemoryConsumer]:
+def consumers_of(workflow: Workflow, functions: Mapping[Address | str, Act]) -> dict[Address, MemoryConsumer]:
     """Build a mock consumer for each of the workflow's `deliver_to` addresses.
 
     A consumer without a function accepts every result. Raises ValueError if an address is not a `deliver_to` target, or
     if a function is `async def`.
     """
-    found = {one.account: MemoryConsumer() for one in workflow.compile().consumers.values()}
-    for named, act in played.items():
-        address = Address.parse(named) if isinstance(named, str) else named
-        if address not in found:
+    consumers = {consumer.account: MemoryConsumer() for consumer in workflow.compile().consumers.values()}
+    for key, act in functions.items():
+        address = Address.parse(key) if isinstance(key, str) else key
+        if address not in consumers:
             raise ValueError(f"`consumers` contains {address}, but no phase has that address as `deliver_to`")
         if inspect.iscoroutinefunction(act):
             raise ValueError(
                 f"the mock function for {address} must be synchronous: write it as `def`, not `async def`"
             )
-        found[address] = MemoryConsumer(StubConsumer(act, workflow.phases).judge)
-    return found
+        consumers[address] = MemoryConsumer(StubConsumer(act, workflow.phases).judge)
+    return consumers

@@ -49,50 +49,54 @@ class StubContract:
         """
         if data[:SELECTOR_BYTES] not in self.functions:
             return b""
-        known, gives = self.functions[data[:SELECTOR_BYTES]]
-        if callable(gives):
+        parsed_function, value = self.functions[data[:SELECTOR_BYTES]]
+        if callable(value):
             try:
-                gives = gives(*known.arguments(data))
+                value = value(*parsed_function.arguments(data))
             except Exception as error:
                 raise ContractError(f"the call reverted: {error}") from error
-        return known.given(gives)
+        return parsed_function.given(value)
 
 
-def contracts_of(played: Mapping[Address | str, Plays]) -> dict[Address, StubContract]:
+def contracts_of(specs: Mapping[Address | str, Plays]) -> dict[Address, StubContract]:
     """Build mock contracts from their specifications. Raises ValueError for an invalid function, event or value."""
-    found: dict[Address, StubContract] = {}
-    for named, plays in played.items():
-        contract = StubContract(address_in(named))
-        found[contract.address] = contract
-        if isinstance(plays, int):
-            contract.balance = plays
+    contracts: dict[Address, StubContract] = {}
+    for address, spec in specs.items():
+        contract = StubContract(address_in(address))
+        contracts[contract.address] = contract
+        if isinstance(spec, int):
+            contract.balance = spec
             continue
-        for signature, gives in plays.items():
-            if inspect.iscoroutinefunction(gives):
+        for signature, value in spec.items():
+            if inspect.iscoroutinefunction(value):
                 raise ValueError(
                     f"the mock function for {signature!r} must be synchronous: write it as `def`, not `async "
                     "def`"
                 )
             if signature == BALANCE:
-                contract.balance = gives
-            elif (known := function(signature)).gives is not None:
-                contract.functions[known.selector] = known, gives
-                if not callable(gives):
-                    contract.call(known.selector)
+                contract.balance = value
+            elif (parsed_function := function(signature)).gives is not None:
+                contract.functions[parsed_function.selector] = parsed_function, value
+                if not callable(value):
+                    contract.call(parsed_function.selector)
             else:
                 # A signature without return types is treated as an event, since handlers have no reason to read such a
                 # function.
-                contract.logs += [Log(*event(signature).log(one)) for one in _listed(signature, gives)]
-    return found
+                contract.logs += [
+                    Log(*event(signature).log(arguments)) for arguments in _listed(signature, value)
+                ]
+    return contracts
 
 
-def _listed(signature: str, gives: Any) -> Iterable[Sequence[Any]]:
-    if not isinstance(gives, list | tuple) or not all(isinstance(one, list | tuple) for one in gives):
+def _listed(signature: str, value: Any) -> Iterable[Sequence[Any]]:
+    if not isinstance(value, list | tuple) or not all(
+        isinstance(arguments, list | tuple) for arguments in value
+    ):
         raise ValueError(
             f"{signature!r} is an event, so its value must be a list of argument tuples, such as [(1, 2), (3, 4)]. "
             "To mock a function, add the return types to the signature, as in totalSupply()(uint256)."
         )
-    return gives
+    return value
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,9 +55,9 @@ class OperatorRegistration:
     ecdsa_keys: Mapping[SetName, Address] = field(default_factory=dict)
     """The operator's ECDSA signing addresses, by operator set."""
 
-    def key(self, which: SetName) -> SecretKey:
+    def key(self, operator_set_ref: SetName) -> SecretKey:
         """The operator's key in this set."""
-        return self.keys if isinstance(self.keys, SecretKey) else self.keys[which]
+        return self.keys if isinstance(self.keys, SecretKey) else self.keys[operator_set_ref]
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +91,13 @@ class Deployment:
             "schedules": str(self.schedules),
         }
 
-    def identified(self, which: SetName) -> OperatorSetId:
+    def identified(self, operator_set_ref: SetName) -> OperatorSetId:
         """Resolve an operator set number to a full `OperatorSetId`."""
-        return which if isinstance(which, OperatorSetId) else OperatorSetId(self.avs, which)
+        return (
+            operator_set_ref
+            if isinstance(operator_set_ref, OperatorSetId)
+            else OperatorSetId(self.avs, operator_set_ref)
+        )
 
 
 async def deploy_local(
@@ -115,7 +119,11 @@ async def deploy_local(
     conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
     implementation = script.deploy("WorkflowStateMachine", str(registry), str(conditions))
     initialize = load_contract("WorkflowStateMachine").call(
-        "initialize", str(admin.address), str(table), str(LOCAL_AVS), [str(one) for one in aggregators]
+        "initialize",
+        str(admin.address),
+        str(table),
+        str(LOCAL_AVS),
+        [str(registration) for registration in aggregators],
     )
     machine = script.deploy("ERC1967Proxy", str(implementation), initialize)
     ecdsa_table = script.deploy("EcdsaOperatorTable", str(admin.address))
@@ -134,7 +142,7 @@ async def deploy_local(
     _publish_tables(script, table, registrations, max_staleness_s)
     _publish_ecdsa_tables(script, ecdsa_table, registrations, max_staleness_s)
 
-    funded = {*aggregators, *(one.address for one in registrations)}
+    funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
     return Deployment(
         machine, implementation, table, ecdsa_table, judge, vault, deliveries, schedules, LOCAL_AVS, admin
@@ -148,15 +156,27 @@ def _publish_tables(
     max_staleness_s: int,
 ) -> None:
     sets = sorted(
-        {identified(which) for one in registrations for which in one.weights if which not in one.ecdsa_keys}
+        {
+            identified(operator_set_ref)
+            for registration in registrations
+            for operator_set_ref in registration.weights
+            if operator_set_ref not in registration.ecdsa_keys
+        }
     )
     for operator_set in sets:
         script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", _as_tuple(operator_set), max_staleness_s)
-    for one in registrations:
-        for which, weights in one.weights.items():
-            if which in one.ecdsa_keys:
+    for registration in registrations:
+        for operator_set_ref, weights in registration.weights.items():
+            if operator_set_ref in registration.ecdsa_keys:
                 continue
-            _register(script, table, one.address, one.key(which), identified(which), weights)
+            _register(
+                script,
+                table,
+                registration.address,
+                registration.key(operator_set_ref),
+                identified(operator_set_ref),
+                weights,
+            )
     for operator_set in sets:
         gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(registrations)
         script.call(TABLE, table, gas, "publishTable", _as_tuple(operator_set))
@@ -169,10 +189,10 @@ def _publish_ecdsa_tables(
     max_staleness_s: int,
 ) -> None:
     rows: dict[OperatorSetId, list[tuple[str, str, list[int]]]] = {}
-    for one in registrations:
-        for which, key in one.ecdsa_keys.items():
-            row = (str(one.address), str(key), list(one.weights[which]))
-            rows.setdefault(identified(which), []).append(row)
+    for registration in registrations:
+        for operator_set_ref, key in registration.ecdsa_keys.items():
+            row = (str(registration.address), str(key), list(registration.weights[operator_set_ref]))
+            rows.setdefault(identified(operator_set_ref), []).append(row)
     for operator_set, members in sorted(rows.items()):
         which_set = _as_tuple(operator_set)
         script.call(ECDSA_TABLE, table, SETUP_GAS, "configureOperatorSet", which_set, max_staleness_s)
@@ -180,9 +200,13 @@ def _publish_ecdsa_tables(
         script.call(ECDSA_TABLE, table, gas, "publishTable", which_set, members)
 
 
-def identified(which: SetName) -> OperatorSetId:
+def identified(operator_set_ref: SetName) -> OperatorSetId:
     """Resolve an operator set number to a full `OperatorSetId` of `LOCAL_AVS`."""
-    return which if isinstance(which, OperatorSetId) else OperatorSetId(LOCAL_AVS, which)
+    return (
+        operator_set_ref
+        if isinstance(operator_set_ref, OperatorSetId)
+        else OperatorSetId(LOCAL_AVS, operator_set_ref)
+    )
 
 
 def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
@@ -229,13 +253,13 @@ async def republish(
     ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     await chain.increase_time(1)
-    script, which = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
+    script, operator_set_ref = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
     table = deployment.operator_table
-    script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", which, max_staleness_s)
+    script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", operator_set_ref, max_staleness_s)
     for operator, row in weights.items():
-        script.call(TABLE, table, SETUP_GAS, "setWeights", which, str(operator), list(row))
+        script.call(TABLE, table, SETUP_GAS, "setWeights", operator_set_ref, str(operator), list(row))
     gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(weights)
-    script.call(TABLE, table, gas, "publishTable", which)
+    script.call(TABLE, table, gas, "publishTable", operator_set_ref)
     await script.run()
 
 
@@ -247,11 +271,11 @@ async def replace_key(
     key: SecretKey,
 ) -> None:
     """Register another BLS key for an operator, with a weight of 1, and publish the set's table."""
-    script, which = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
+    script, operator_set_ref = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
     table = deployment.operator_table
-    script.call(TABLE, table, SETUP_GAS, "deregisterOperator", which, str(operator))
+    script.call(TABLE, table, SETUP_GAS, "deregisterOperator", operator_set_ref, str(operator))
     _register(script, table, operator, key, operator_set, (1,))
-    script.call(TABLE, table, SETUP_GAS, "publishTable", which)
+    script.call(TABLE, table, SETUP_GAS, "publishTable", operator_set_ref)
     await script.run()
 
 
@@ -330,8 +354,8 @@ class DeploymentScript:
         """Raise the block gas limit if necessary: where storing code is expensive, large contracts exceed anvil's
         default.
         """
-        newest = await self.chain.request("eth_getBlockByNumber", "latest", False)
-        if int(newest["gasLimit"], 16) < self.most_gas:
+        head = await self.chain.request("eth_getBlockByNumber", "latest", False)
+        if int(head["gasLimit"], 16) < self.most_gas:
             await self.chain.request("evm_setBlockGasLimit", hex(2 * self.most_gas))
 
     async def _see_through(self, steps: Sequence[tuple[str, str]]) -> None:

@@ -46,13 +46,13 @@ class DevelopmentChain:
         from hourglass.chain.endpoints.http import open_rpc
 
         async with open_rpc(rpc_url, ANSWER_S) as rpc:
-            patiently = AsyncRetrying(
+            retrying = AsyncRetrying(
                 retry=retry_if_exception_type(ChainError),
                 stop=stop_after_delay(START_TIMEOUT_S),
                 wait=wait_fixed(POLL_S),
                 reraise=True,
             )
-            chain_id: str = await patiently(rpc.request, "eth_chainId")
+            chain_id: str = await retrying(rpc.request, "eth_chainId")
             secret = secrets.token_bytes(WORD_BYTES)
             admin = Account(address_of(secret), secret)
             chain = cls(rpc_url, int(chain_id, 16), (admin,), rpc)
@@ -68,11 +68,11 @@ class DevelopmentChain:
 
     async def increase_time(self, seconds: int) -> None:
         """Mine a block whose timestamp is `seconds` after the head block's."""
-        newest = await self.request("eth_getBlockByNumber", "latest", False)
+        head = await self.request("eth_getBlockByNumber", "latest", False)
         try:
-            await self.mine_at(int(newest["timestamp"], 16) + seconds)
+            await self.mine_at(int(head["timestamp"], 16) + seconds)
         except ChainError:
-            if newest == await self.request("eth_getBlockByNumber", "latest", False):
+            if head == await self.request("eth_getBlockByNumber", "latest", False):
                 raise
             # A block with a later timestamp was mined in the meantime, so retry from the new head.
             await self.increase_time(seconds)
@@ -131,11 +131,11 @@ class DevelopmentChain:
         replaced.
         """
         await self.request("anvil_reorg", depth, [])
-        while torn := await self._blocks_from_tear(depth):
-            depth = max(depth, torn)
+        while gap_depth := await self._blocks_from_tear(depth):
+            depth = max(depth, gap_depth)
             # anvil rejects the reorg if the chain has grown so much that the reorg would start from the missing block.
             with suppress(ChainError):
-                await self.request("anvil_reorg", torn, [])
+                await self.request("anvil_reorg", gap_depth, [])
 
     async def _blocks_from_tear(self, depth: int) -> int:
         """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if the chain is intact."""

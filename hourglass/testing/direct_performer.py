@@ -47,10 +47,10 @@ class DirectPerformer:
         """Run the phase's `when`."""
         workflow = self._workflow(work.definition_hash)
         try:
-            given = await _within(
+            condition = await _within(
                 timeout_s, python_worker.condition(workflow, request_of(work), _source(work))
             )
-            return decode_filtered(*encode_filtered(given), [index for index, _ in work.results])
+            return decode_filtered(*encode_filtered(condition), [index for index, _ in work.results])
         except DefinitionError as error:
             raise HandlerError(error.reason, error.detail) from error
 
@@ -58,8 +58,8 @@ class DirectPerformer:
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
-        question = request_of(work) | {"place": place, "events": [pack_event(one) for one in events]}
-        return await python_worker.accept(self._workflow(work.definition_hash), question, _source(work))
+        request = request_of(work) | {"place": place, "events": [pack_event(event) for event in events]}
+        return await python_worker.accept(self._workflow(work.definition_hash), request, _source(work))
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Run the phase's reducer."""

@@ -140,12 +140,12 @@ def main() -> None:
     _read()
     gc.freeze()
     gc.enable()
-    wakened, wake = socket.socketpair()
+    wakeup_socket, wake = socket.socketpair()
     wake.setblocking(False)
     signal.set_wakeup_fd(wake.fileno())
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    with socket.socket(fileno=os.dup(sys.stdin.fileno())) as asked:
-        Template(asked, wakened).work()
+    with socket.socket(fileno=os.dup(sys.stdin.fileno())) as request_socket:
+        Template(request_socket, wakeup_socket).work()
     # A normal exit would free everything that was loaded, which takes half a second.
     os._exit(0)
 
@@ -167,21 +167,21 @@ def _read() -> None:
         load_contract(name)
 
 
-def _become(wanted: NodeLaunch, output: int, log: int) -> NoReturn:
+def _become(launch: NodeLaunch, output: int, log: int) -> NoReturn:
     """Run the `hourglass` command in the forked child, then exit.
 
     The node stays in the fork server's process group and is killed with that group.
     """
-    nothing = os.open(os.devnull, os.O_RDONLY)
-    for descriptor, standard in ((nothing, 0), (output, 1), (log, 2)):
+    devnull = os.open(os.devnull, os.O_RDONLY)
+    for descriptor, standard in ((devnull, 0), (output, 1), (log, 2)):
         os.dup2(descriptor, standard)
         os.close(descriptor)
-    os.chdir(wanted.folder)
+    os.chdir(launch.folder)
     os.environ.clear()
-    os.environ.update(wanted.environment)
-    if FAULT_HANDLER in wanted.environment:
+    os.environ.update(launch.environment)
+    if FAULT_HANDLER in launch.environment:
         faulthandler.enable()
-    sys.argv = ["hourglass", *wanted.arguments]
+    sys.argv = ["hourglass", *launch.arguments]
     code: str | int | None = None
     try:
         runpy.run_module("hourglass.cli", run_name="__main__")

@@ -27,15 +27,18 @@ class _Template:
 
     @classmethod
     def start(cls) -> "_Template":
-        ours, theirs = socket.socketpair()
+        client_socket, server_socket = socket.socketpair()
         # `-P` keeps the working directory off the import path, so that local files cannot shadow modules.
         command = [sys.executable, "-P", "-m", "hourglass.testing.fork_server"]
         try:
-            with theirs:
+            with server_socket:
                 group = group_of_this_process()
-                template = cls(subprocess.Popen(command, stdin=theirs.fileno(), process_group=group), ours)
+                template = cls(
+                    subprocess.Popen(command, stdin=server_socket.fileno(), process_group=group),
+                    client_socket,
+                )
         except BaseException:
-            ours.close()
+            client_socket.close()
             raise
         atexit.register(template.end)
         return template
@@ -45,15 +48,15 @@ class _Template:
         self.asked.close()
         self.process.wait()
 
-    def fork(self, wanted: NodeLaunch, descriptors: list[int]) -> int:
+    def fork(self, launch: NodeLaunch, descriptors: list[int]) -> int:
         """Fork a node and return its process ID. Blocks for up to a second while the fork server starts. Raises
         OSError.
         """
-        socket.send_fds(self.asked, [wanted.line()], descriptors)
-        answer = self.asked.recv(32)
-        if not answer:
+        socket.send_fds(self.asked, [launch.line()], descriptors)
+        response = self.asked.recv(32)
+        if not response:
             raise ChildProcessError(f"the fork server exited with code {self.process.wait()}")
-        return int(answer)
+        return int(response)
 
 
 _TEMPLATES: list[_Template] = []
@@ -72,9 +75,9 @@ def _template() -> _Template:
     return _TEMPLATES[-1]
 
 
-def _fork(wanted: NodeLaunch, descriptors: list[int]) -> int:
+def _fork(launch: NodeLaunch, descriptors: list[int]) -> int:
     with _ONE_AT_A_TIME:
-        return _template().fork(wanted, descriptors)
+        return _template().fork(launch, descriptors)
 
 
 @dataclass(slots=True)
@@ -89,19 +92,19 @@ class ForkedNode:
     _ended: asyncio.Event = field(default_factory=asyncio.Event)
 
     @classmethod
-    async def start(cls, wanted: NodeLaunch, log: BinaryIO) -> "ForkedNode":
+    async def start(cls, launch: NodeLaunch, log: BinaryIO) -> "ForkedNode":
         """Fork a node that writes its standard error to `log`. Raises OSError on failure."""
-        output, told = os.pipe()
-        end, told_end = os.pipe()
+        output, output_write_fd = os.pipe()
+        end, exit_write_fd = os.pipe()
         try:
-            pid = await asyncio.to_thread(_fork, wanted, [told, log.fileno(), told_end])
+            pid = await asyncio.to_thread(_fork, launch, [output_write_fd, log.fileno(), exit_write_fd])
         except BaseException:
             os.close(output)
             os.close(end)
             raise
         finally:
-            os.close(told)
-            os.close(told_end)
+            os.close(output_write_fd)
+            os.close(exit_write_fd)
         loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
         transport, _ = await loop.connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(output, "rb", 0)

@@ -61,10 +61,10 @@ def context_for(
         HandlerError: A result does not match its phase's type (`HANDLER_WRONG_TYPE`).
         ValueError: `results` contains a phase that is not in `after`, or `chain` is invalid.
     """
-    for one in results or {}:
-        if not any(one is other or one.name == other for other in phase.settings.after):
+    for dependency in results or {}:
+        if not any(dependency is other or dependency.name == other for other in phase.settings.after):
             raise ValueError(
-                f"phase {one.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
+                f"phase {dependency.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
             )
     return Context(
         workflow_name="",
@@ -73,10 +73,12 @@ def context_for(
         attempt=Attempt(1),
         tick=Tick(tick),
         payload=payload,
-        results={one.index: None for one in phase.settings.after if isinstance(one, Phase)}
+        results={
+            dependency.index: None for dependency in phase.settings.after if isinstance(dependency, Phase)
+        }
         | {
-            one.index: None if result is None else one.result_type.encode(result)
-            for one, result in (results or {}).items()
+            dependency.index: None if result is None else dependency.result_type.encode(result)
+            for dependency, result in (results or {}).items()
         },
         trigger_data=trigger_data,
         operator=Address(operator),
@@ -126,6 +128,9 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
     """
     if phase.reducer is None:
         raise ValueError(f"phase {phase.name!r} has no reducer")
-    kind = phase.value_type
-    seen = [Weighed(kind.decode(kind.encode(value)), StakeWeight(stake)) for value, stake in observations]
-    return kind.decode(kind.encode(phase.reducer.reduce(seen)))
+    value_type = phase.value_type
+    weighted = [
+        Weighed(value_type.decode(value_type.encode(value)), StakeWeight(stake))
+        for value, stake in observations
+    ]
+    return value_type.decode(value_type.encode(phase.reducer.reduce(weighted)))

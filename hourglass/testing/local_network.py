@@ -47,7 +47,9 @@ class OperatorPlan:
         weights = (
             self.weight if isinstance(self.weight, Mapping) else dict.fromkeys(operator_sets, self.weight)
         )
-        return {which: weights[which] for which in operator_sets if weights.get(which)}
+        return {
+            operator_set: weights[operator_set] for operator_set in operator_sets if weights.get(operator_set)
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,16 +147,18 @@ async def start_local(
     """
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
-        people = [
-            OperatorSecrets.generate(one.stakes(plan.operator_sets), plan.ecdsa_sets)
-            for one in plan.operators
+        operator_secrets = [
+            OperatorSecrets.generate(operator.stakes(plan.operator_sets), plan.ecdsa_sets)
+            for operator in plan.operators
         ]
         aggregators = [new_account() for _ in range(plan.aggregators)]
         bus_folder = NodeFolder.make(folder, "nats").written_in
         socket = folder / "chain.ipc" if plan.endpoint == "ipc" else None
         nats, anvil, _ = await asyncio.gather(
             stack.enter_async_context(
-                await _bus(plan, bus_folder, people, [one.address for one in aggregators])
+                await _bus(
+                    plan, bus_folder, operator_secrets, [aggregator.address for aggregator in aggregators]
+                )
             ),
             stack.enter_async_context(Anvil.start(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
             asyncio.to_thread(preload),
@@ -168,7 +172,7 @@ async def start_local(
             anvil,
             await deploy_local(
                 anvil,
-                [keys.registration for keys in people],
+                [keys.registration for keys in operator_secrets],
                 [account.address for account in aggregators],
             ),
             agents=[],
@@ -176,21 +180,26 @@ async def start_local(
             chain_url=chain_url,
         )
         if plan.tasks:
-            terms = {network.deployment.identified(which): one for which, one in plan.tasks.items()}
+            terms = {
+                network.deployment.identified(operator_set): task_terms
+                for operator_set, task_terms in plan.tasks.items()
+            }
             network.mailbox = await deploy_mailbox(anvil, network.deployment, terms)
-        announce(f"contracts deployed, {len(people)} operators registered with their stake")
+        announce(f"contracts deployed, {len(operator_secrets)} operators registered with their stake")
         if plan.chains > 1:
-            signs = plan.operator_sets[0]
-            opening = second_chain(anvil, network.deployment, signs, signs in plan.ecdsa_sets)
+            signing_set = plan.operator_sets[0]
+            opening = second_chain(anvil, network.deployment, signing_set, signing_set in plan.ecdsa_sets)
             network.second = await stack.enter_async_context(opening)
-            there = network.second.anvil
-            announce(f"chain {there.chain_id} (anvil) on {there.rpc_url}, with the same operator tables")
-            stack.callback(asyncio.create_task(keep_mining(there)).cancel)
+            destination = network.second.anvil
+            announce(
+                f"chain {destination.chain_id} (anvil) on {destination.rpc_url}, with the same operator tables"
+            )
+            stack.callback(asyncio.create_task(keep_mining(destination)).cancel)
         mining = asyncio.create_task(keep_mining(anvil))
         stack.callback(mining.cancel)
         stack.push_async_callback(_stop, network)
-        for one, keys in zip(plan.operators, people, strict=True):
-            network.agents.append(_agent(network, plan, one, keys))
+        for operator, keys in zip(plan.operators, operator_secrets, strict=True):
+            network.agents.append(_agent(network, plan, operator, keys))
         for number, account in enumerate(aggregators):
             network.aggregators.append(_aggregator(network, plan, number, account))
         if prepare is not None:
@@ -204,17 +213,20 @@ async def start_local(
         if plan.block_s is not None:
             mining.cancel()
             await stack.enter_async_context(anvil.mining_every(plan.block_s))
-        own = NodeFolder(folder, folder)
-        own.write_settings(network.network_file.name, _network_settings(network, own))
+        root_folder = NodeFolder(folder, folder)
+        root_folder.write_settings(network.network_file.name, _network_settings(network, root_folder))
         yield network
 
 
 async def _bus(
-    plan: NetworkPlan, folder: Path, people: Sequence[OperatorSecrets], aggregators: Sequence[Address]
+    plan: NetworkPlan,
+    folder: Path,
+    operator_secrets: Sequence[OperatorSecrets],
+    aggregators: Sequence[Address],
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    operators = {keys.account.address: tuple(map(identified, keys.stakes)) for keys in people}
+    operators = {keys.account.address: tuple(map(identified, keys.stakes)) for keys in operator_secrets}
     return secured_server(folder, plan.bus_port or await free_port(), operators, aggregators)
 
 
@@ -229,17 +241,19 @@ async def _stop(network: LocalNetwork) -> None:
             group.create_task(node.process.stop(at_once=True))
 
 
-def _agent(network: LocalNetwork, whole: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets) -> LocalNode:
+def _agent(
+    network: LocalNetwork, network_plan: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets
+) -> LocalNode:
     folder = NodeFolder.make(network.folder, plan.name)
     settings = {
         "chain": _chain_settings(network),
         "bus": bus_settings(network.nats, agent_consumer(keys.account.address)),
         "journal": str(folder.found_in / "journal.sqlite"),
         "workflows": list(plan.workflows),
-        "reload": whole.reload,
+        "reload": network_plan.reload,
         "environment": dict(plan.environment),
     } | keys.write(folder, network.deployment)
-    settings |= _tracing(whole, plan.name)
+    settings |= _tracing(network_plan, plan.name)
     if plan.performer is not None:
         settings["performer"] = dict(plan.performer)
     if network.second is not None:
@@ -265,7 +279,7 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
     if network.second is not None:
         settings["chains"] = [network.second.settings()]
     if plan.tasks:
-        avss = {network.deployment.identified(which).avs for which in plan.tasks}
+        avss = {network.deployment.identified(operator_set).avs for operator_set in plan.tasks}
         settings["tasks"] = {"avss": [str(avs) for avs in sorted(avss)]}
     return LocalNode(name, account, _process(folder, name, "aggregator", settings))
 
@@ -275,9 +289,9 @@ def _tracing(plan: NetworkPlan, name: str) -> dict[str, Any]:
     return {} if plan.collector is None else {"tracing": {"endpoint": plan.collector, "service_name": name}}
 
 
-def _process(folder: NodeFolder, name: str, noun: str, settings: dict[str, Any]) -> NodeProcess:
+def _process(folder: NodeFolder, name: str, command: str, settings: dict[str, Any]) -> NodeProcess:
     config = folder.write_settings("config.yaml", settings)
-    return NodeProcess(name, (noun, "run", "--config", str(config)), folder.written_in / "log.jsonl")
+    return NodeProcess(name, (command, "run", "--config", str(config)), folder.written_in / "log.jsonl")
 
 
 def _network_settings(network: LocalNetwork, folder: NodeFolder) -> dict[str, Any]:

@@ -59,24 +59,26 @@ def start_agent(
 ) -> asyncio.Task[None]:
     """Start an operator's agent, which serves this workflow."""
     config = agent_settings(_chain(network), sets, api={"port": 0}, tracing=_tracing(network))
-    known = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
-    performer = DirectPerformer({known: workflow})
+    workflow_hash = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
+    performer = DirectPerformer({workflow_hash: workflow})
     handlers = Handlers(performer, config.handler_timeout_s)
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
 
-    def came_up(node: agent_node.AgentNode) -> None:
+    def on_ready(node: agent_node.AgentNode) -> None:
         network.agent_nodes[node.me.operator] = node
 
     connections = Connections(
         network.chain, bus, signer, handlers, mailbox, initiators=MemoryInitiators(network.chain)
     )
-    return asyncio.create_task(agent_node.run(config, connections, came_up))
+    return asyncio.create_task(agent_node.run(config, connections, on_ready))
 
 
 def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asyncio.Task[None]:
     """Start an aggregator that pays from this account."""
-    names = {str(one): f"operator-{number}" for number, one in enumerate(network.operators, start=1)}
+    names = {
+        str(operator): f"operator-{number}" for number, operator in enumerate(network.operators, start=1)
+    }
     config = aggregator_settings(
         _chain(network),
         api={"port": 0},
@@ -87,7 +89,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     )
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
-    up = network.aggregator_nodes.append
+    on_ready = network.aggregator_nodes.append
     # Skip the delivery extension if the network has no consumer contracts.
     deliveries = MemoryDeliveries(network.chain) if network.ledger.code else None
     contracts = aggregator_node.Contracts(
@@ -95,7 +97,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     )
     extensions = aggregator_extensions(deliveries=deliveries)
     return asyncio.create_task(
-        aggregator_node.run(config, network.chain, bus, account, up, contracts, extensions=extensions)
+        aggregator_node.run(config, network.chain, bus, account, on_ready, contracts, extensions=extensions)
     )
 
 

@@ -29,35 +29,46 @@ def memory_chain(
     }
 
 
-def agent_settings(chain: Mapping[str, object], sets: Iterable[OperatorSetId], **more: object) -> AgentConfig:
+def agent_settings(
+    chain: Mapping[str, object], sets: Iterable[OperatorSetId], **overrides: object
+) -> AgentConfig:
     """Build the settings of an in-process agent in the given operator sets. Keyword arguments override the defaults."""
-    own = {
+    defaults = {
         "chain": chain,
         "bus": {},
         "operator_key": {"file": UNUSED},
         "bls_key": {"keystore": UNUSED},
         "journal": UNUSED,
-        "operator_sets": [{"avs": str(one.avs), "number": one.number} for one in sets],
+        "operator_sets": [
+            {"avs": str(operator_set.avs), "number": operator_set.number} for operator_set in sets
+        ],
         "workflows": ["in.process:workflow"],
     }
-    return AgentConfig.model_validate(own | more)
+    return AgentConfig.model_validate(defaults | overrides)
 
 
-def aggregator_settings(chain: Mapping[str, object], **more: object) -> AggregatorConfig:
+def aggregator_settings(chain: Mapping[str, object], **overrides: object) -> AggregatorConfig:
     """Build the settings of an in-process aggregator. The API is disabled unless `api` is passed."""
-    own = {"chain": chain, "bus": {}, "key": {"file": UNUSED}, "api": None}
-    return AggregatorConfig.model_validate(own | more)
+    defaults = {"chain": chain, "bus": {}, "key": {"file": UNUSED}, "api": None}
+    return AggregatorConfig.model_validate(defaults | overrides)
 
 
 def members_of(
-    which: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
+    operator_set: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
 ) -> list[Operator] | list[EcdsaOperator]:
     """Return the operator table rows of the operators that have stake in the operator set."""
-    staked = [(own, (StakeWeight(stake),)) for own, stake in zip(keys, stakes, strict=True) if stake]
-    if any(which in own.ecdsa for own, _ in staked):
-        return [EcdsaOperator(own.account.address, own.ecdsa[which].address, weigh) for own, weigh in staked]
-    publics = [own.bls[which].public_key for own, _ in staked]
+    staked = [
+        (operator_keys, (StakeWeight(stake),))
+        for operator_keys, stake in zip(keys, stakes, strict=True)
+        if stake
+    ]
+    if any(operator_set in operator_keys.ecdsa for operator_keys, _ in staked):
+        return [
+            EcdsaOperator(operator_keys.account.address, operator_keys.ecdsa[operator_set].address, weights)
+            for operator_keys, weights in staked
+        ]
+    public_keys = [operator_keys.bls[operator_set].public_key for operator_keys, _ in staked]
     return [
-        Operator(own.account.address, public.g1, public.g2, weigh)
-        for (own, weigh), public in zip(staked, publics, strict=True)
+        Operator(operator_keys.account.address, public.g1, public.g2, weights)
+        for (operator_keys, weights), public in zip(staked, public_keys, strict=True)
     ]

@@ -149,9 +149,9 @@ class NatsServer:
         if self.process is not None:
             self.process.send_signal(signal.SIGHUP)
         async with asyncio.timeout(START_TIMEOUT_S):
-            while RELOADED not in (said := self.log.read_text()[before:]):
-                if NOT_RELOADED in said:
-                    raise ConfigError(Reason.INVALID_CONFIG, f"nats-server: {said[-1000:]}")
+            while RELOADED not in (new_output := self.log.read_text()[before:]):
+                if NOT_RELOADED in new_output:
+                    raise ConfigError(Reason.INVALID_CONFIG, f"nats-server: {new_output[-1000:]}")
                 await asyncio.sleep(PROBE_S)
 
     def forget(self) -> None:
@@ -216,9 +216,16 @@ def let_in(
     from hourglass.bus.secured_bus import BusMember, write_bus
     from hourglass.bus.topology import Server, Topology
 
-    sets = tuple({one: None for its in operators.values() for one in its})
-    plans = {agent_consumer(one): agent_access(one, its) for one, its in operators.items()}
-    plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in aggregators}
+    sets = tuple(
+        {operator_set: None for operator_sets in operators.values() for operator_set in operator_sets}
+    )
+    plans = {
+        agent_consumer(operator): agent_access(operator, operator_sets)
+        for operator, operator_sets in operators.items()
+    }
+    plans |= {
+        aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
+    }
     plans[COMMANDS] = observer_access()
     members = [BusMember(name, plan) for name, plan in plans.items()]
     write_bus(folder, members, Topology((Server(HOSTS, port),)), datetime.now(UTC))

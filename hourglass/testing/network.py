@@ -145,21 +145,21 @@ class MemoryNetwork:
         schedules, sender = MemorySchedules(self.chain), TransactionSender(self.chain, ADMIN)
         now, limits = self.ledger.head.timestamp, Limits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
         await sender.send(creation(SCHEDULES, ADMIN.address, name, schedule, limits, now, UNLIMITED_WEI))
-        before = None
+        previous_execution = None
         while True:
-            stands = (await schedules.overview())[-1]
-            if stands.next_at is None or stands.next_at > now + span.total_seconds():
+            overview = (await schedules.overview())[-1]
+            if overview.next_at is None or overview.next_at > now + span.total_seconds():
                 return
-            self._move_to(stands.next_at)
-            if schedule.overlap is Overlap.WAIT and before is not None:
-                await self.ended(before)
-            ready = await schedules.prepare(Occurrence(stands.schedule, stands.next_at), ADMIN.address)
+            self._move_to(overview.next_at)
+            if schedule.overlap is Overlap.WAIT and previous_execution is not None:
+                await self.ended(previous_execution)
+            ready = await schedules.prepare(Occurrence(overview.schedule, overview.next_at), ADMIN.address)
             if isinstance(ready, NotStarted):
                 raise RuntimeError(f"The schedule could not start an execution: {ready.detail}.")
-            for one in (await sender.send(ready)).events:
-                if isinstance(one.event, WorkflowExecutionStarted):
-                    before = one.event.execution_id
-                    yield before
+            for logged_event in (await sender.send(ready)).events:
+                if isinstance(logged_event.event, WorkflowExecutionStarted):
+                    previous_execution = logged_event.event.execution_id
+                    yield previous_execution
 
     def _move_to(self, moment: int) -> None:
         """Advance chain time to the given Unix timestamp, keeping the agents' journals fresh."""
@@ -215,8 +215,8 @@ class MemoryNetwork:
         Raises:
             ValueError: The arguments do not match the signature.
         """
-        one = logged(emitter, event, *arguments)
-        self.ledger.log(one.emitter, one.topics, one.data)
+        seen_event = logged(emitter, event, *arguments)
+        self.ledger.log(seen_event.emitter, seen_event.topics, seen_event.data)
 
     async def ended(self, execution: ExecutionId, timeout_s: float = TIMEOUT_S) -> ExecutionView:
         """Wait until an execution completes, fails or is cancelled.
@@ -281,8 +281,10 @@ class MemoryNetwork:
                     await asyncio.sleep(POLL_S)
 
     def _has_arrived(self, execution: ExecutionId, phase: PhaseIndex) -> bool:
-        given = chained.from_iterable(self.ledger.newest.state.acted.values())
-        return any((one.execution_id, one.phase_index) == (execution, phase) for one in given)
+        deliveries = chained.from_iterable(self.ledger.newest.state.acted.values())
+        return any(
+            (delivery.execution_id, delivery.phase_index) == (execution, phase) for delivery in deliveries
+        )
 
     def create_task(self, payload: bytes, operator_set: int = ONLY_SET, sla_s: int = 120) -> TaskHash:
         """Create a TaskMailbox task.
@@ -352,7 +354,7 @@ class MemoryNetwork:
         if started is None:
             raise ValueError(f"phase {phase.name!r} has not started")
         digest = approval_digest(phase_slot(self.chain.chain_id, self.chain.state_machine, started))
-        approvals = {played_approval(digest, one): one for one in map(address_in, approvers)}
+        approvals = {played_approval(digest, approver): approver for approver in map(address_in, approvers)}
         workflow = self.ledger.newest.state.workflows[self.workflow_id]
         defined = workflow.definition.phases[phase.index]
         data = watched_data(
@@ -411,8 +413,8 @@ class MemoryNetwork:
         Returns:
             One entry per operator and reason code, in no particular order.
         """
-        said = {(refusal.operator, refusal.reason_code) for refusal in self._refused(execution)}
-        return [code for _, code in said]
+        distinct_refusals = {(refusal.operator, refusal.reason_code) for refusal in self._refused(execution)}
+        return [code for _, code in distinct_refusals]
 
     def _refused(self, execution: ExecutionId) -> Iterator[Refusal]:
         for message in self._published(RESPONSES.name):
@@ -432,9 +434,9 @@ class MemoryNetwork:
         if not self.aggregator_nodes:
             return {}
         url = f"http://127.0.0.1:{self.aggregator_nodes[0].port}/executions/0x{execution.hex()}"
-        async with aiohttp.ClientSession() as session, session.get(url) as answer:
-            shown: dict[str, Any] = await answer.json()
-        return next((one for one in shown["phases"] if one["phase"] == phase), {})
+        async with aiohttp.ClientSession() as session, session.get(url) as response:
+            body: dict[str, Any] = await response.json()
+        return next((entry for entry in body["phases"] if entry["phase"] == phase), {})
 
     def _on_chain(self, execution: ExecutionId, phase: int) -> PhaseState:
         return self.ledger.newest.state.executions[execution].phase(PhaseIndex(phase))
@@ -510,8 +512,8 @@ class MemoryNetwork:
         return _stand_of(state.executions[execution], phases, self._refused(execution), failed)
 
     def _published(self, stream: str, verb: str = "") -> Iterator[Message]:
-        kept = self.hub.streams.get(stream)
-        for stored in kept.messages if kept is not None else ():
+        stored_stream = self.hub.streams.get(stream)
+        for stored in stored_stream.messages if stored_stream is not None else ():
             # Filter by subject before decoding: a week of ticks is thousands of messages, and callers poll this method.
             if stored.subject.startswith(verb):
                 yield decode(stored.data)
@@ -563,28 +565,35 @@ async def memory_network(
         ValueError: An argument refers to an unknown operator, operator set or consumer.
     """
     tasks = tasks or workflow.has_only_tasks
-    people = [new_account() for _ in weights]
+    operator_accounts = [new_account() for _ in weights]
     submitters = [new_account() for _ in range(aggregators)]
-    home = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address)
-    ledger = Ledger(home, tuple(one.address for one in submitters))
-    worked = {OperatorSetId(home.avs, ONLY_SET)}
+    settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address)
+    ledger = Ledger(settings, tuple(submitter.address for submitter in submitters))
+    used_sets = {OperatorSetId(settings.avs, ONLY_SET)}
     if not workflow.has_only_tasks:
         phases = workflow.compile().phases
-        worked = {OperatorSetId(one.options.avs or home.avs, one.operator_set_id) for one in phases}
-    sets = {which: (stakes or {}).get(which.number, weights) for which in worked}
+        used_sets = {
+            OperatorSetId(phase.options.avs or settings.avs, phase.operator_set_id) for phase in phases
+        }
+    sets = {operator_set: (stakes or {}).get(operator_set.number, weights) for operator_set in used_sets}
     _check_named(
-        len(weights), {which.number: members for which, members in sets.items()}, stakes or {}, others or {}
+        len(weights),
+        {operator_set.number: members for operator_set, members in sets.items()},
+        stakes or {},
+        others or {},
     )
     keys = [
         operator_keys(
-            account, [which for which, members in sorted(sets.items()) if members[index]], ecdsa_sets
+            account,
+            [operator_set for operator_set, members in sorted(sets.items()) if members[index]],
+            ecdsa_sets,
         )
-        for index, account in enumerate(people)
+        for index, account in enumerate(operator_accounts)
     ]
-    for which, members in sorted(sets.items()):
-        ledger.publish_table(which, members_of(which, members, keys))
-    ledger.contracts = played = contracts_of(chain or {})
-    for contract in played.values():
+    for operator_set, members in sorted(sets.items()):
+        ledger.publish_table(operator_set, members_of(operator_set, members, keys))
+    ledger.contracts = mock_contracts = contracts_of(chain or {})
+    for contract in mock_contracts.values():
         for log in contract.logs:
             ledger.log(contract.address, log.topics, log.data)
     endpoint, workflow_id = MemoryChain(ledger), NO_WORKFLOW
@@ -592,18 +601,18 @@ async def memory_network(
         ledger.code.update(consumers_of(workflow, consumers or {}))
         workflow_id = await _registered(workflow, endpoint)
     hub = MemoryHub(Random(seed), faults or Faults())
-    operators = tuple(account.address for account in people)
+    operators = tuple(account.address for account in operator_accounts)
     network = MemoryNetwork(ledger, hub, endpoint, workflow_id, operators, collector=collector)
     async with AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hourglass-")))
         stack.push_async_callback(end_nodes, network)
-        for index, mine in enumerate(keys):
-            signer = Signer(stack.enter_context(Journal.open(folder / f"journal-{index}")), mine)
+        for index, signing_keys in enumerate(keys):
+            signer = Signer(stack.enter_context(Journal.open(folder / f"journal-{index}")), signing_keys)
             # The keys are new, so the empty journal cannot be missing a signature.
             signer.stay_alive(ledger.head.timestamp)
             network._signers.append(signer)
             served = (others or {}).get(index, workflow)
-            own_sets = (*mine.bls, *mine.ecdsa)
+            own_sets = (*signing_keys.bls, *signing_keys.ecdsa)
             network.agents.append(start_agent(network, own_sets, signer, served, tasks))
         network._aggregator_starts = [
             partial(start_aggregator, network, account, tasks) for account in submitters
@@ -652,19 +661,19 @@ def _stand_of(
 
     `undelivered` maps phase indices to the errors of their consumers.
     """
-    stand = {one.name: execution.phase(PhaseIndex(index)).status for index, one in enumerate(phases)}
-    said = dict.fromkeys(
-        f"{phases[one.slot.phase_index].name!r}: {one.reason_code}. {one.detail}".strip()
-        for one in refusals
-        if stand[phases[one.slot.phase_index].name] is not PhaseStatus.COMPLETED
+    statuses = {phase.name: execution.phase(PhaseIndex(index)).status for index, phase in enumerate(phases)}
+    refusal_texts = dict.fromkeys(
+        f"{phases[refusal.slot.phase_index].name!r}: {refusal.reason_code}. {refusal.detail}".strip()
+        for refusal in refusals
+        if statuses[phases[refusal.slot.phase_index].name] is not PhaseStatus.COMPLETED
     )
-    listed = ", ".join(f"{name!r} {status.name}" for name, status in stand.items())
+    listed = ", ".join(f"{name!r} {status.name}" for name, status in statuses.items())
     failed = [
         f"The consumer of {phases[index].name!r} failed: {error}."
         for index, error in undelivered.items()
         if error
     ]
-    return " ".join([f"Phases: {listed}.", *(f"Operators refused {one}" for one in said), *failed])
+    return " ".join([f"Phases: {listed}.", *(f"Operators refused {text}" for text in refusal_texts), *failed])
 
 
 UNLIMITED_WEI = 2**63

@@ -62,17 +62,22 @@ class OperatorSecrets:
     def generate(cls, stakes: Mapping[SetName, int], ecdsa_sets: Sequence[SetName] = ()) -> "OperatorSecrets":
         """Generate random keys for the operator sets in `stakes`."""
         bls = {
-            which: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
-            for which in stakes
-            if which not in ecdsa_sets
+            operator_set: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
+            for operator_set in stakes
+            if operator_set not in ecdsa_sets
         }
-        return cls(new_account(), stakes, bls, {one: new_account() for one in stakes if one in ecdsa_sets})
+        return cls(
+            new_account(),
+            stakes,
+            bls,
+            {operator_set: new_account() for operator_set in stakes if operator_set in ecdsa_sets},
+        )
 
     @property
     def registration(self) -> OperatorRegistration:
         """The data needed to register this operator on-chain."""
-        weights = {which: (stake,) for which, stake in self.stakes.items()}
-        ecdsa_keys = {which: account.address for which, account in self.ecdsa.items()}
+        weights = {operator_set: (stake,) for operator_set, stake in self.stakes.items()}
+        ecdsa_keys = {operator_set: account.address for operator_set, account in self.ecdsa.items()}
         return OperatorRegistration(self.account.address, self.bls, weights, ecdsa_keys)
 
     def write(self, folder: NodeFolder, deployment: Deployment) -> dict[str, Any]:
@@ -80,13 +85,13 @@ class OperatorSecrets:
         password = secrets.token_hex(16)
         password_file = folder.write_secret("password", password)
         sets: list[dict[str, Any]] = []
-        for number, (which, secret) in enumerate(self.bls.items(), start=1):
+        for number, (operator_set, secret) in enumerate(self.bls.items(), start=1):
             keystore = folder.write_secret(f"bls-{number}.json", _keystore(secret, password))
             bls_key = {"keystore": keystore, "password_file": password_file}
-            sets.append(_operator_set(deployment, which) | {"bls_key": bls_key})
-        for number, (which, account) in enumerate(self.ecdsa.items(), start=1):
+            sets.append(_operator_set(deployment, operator_set) | {"bls_key": bls_key})
+        for number, (operator_set, account) in enumerate(self.ecdsa.items(), start=1):
             ecdsa_key = {"file": folder.write_secret(f"ecdsa-{number}.key", account.secret.hex())}
-            sets.append(_operator_set(deployment, which) | {"ecdsa_key": ecdsa_key})
+            sets.append(_operator_set(deployment, operator_set) | {"ecdsa_key": ecdsa_key})
         operator_key = {"file": folder.write_secret("operator.key", self.account.secret.hex())}
         return {"operator_key": operator_key, "operator_sets": sets}
 
@@ -97,8 +102,8 @@ def new_account() -> Account:
     return Account(address_of(secret), secret)
 
 
-def _operator_set(deployment: Deployment, which: SetName) -> dict[str, Any]:
-    avs, number = deployment.identified(which)
+def _operator_set(deployment: Deployment, operator_set: SetName) -> dict[str, Any]:
+    avs, number = deployment.identified(operator_set)
     return {"avs": str(avs), "number": number}
 
 
@@ -113,8 +118,8 @@ def operator_keys(
     """Generate one signing key per operator set, since a key can be registered only once."""
     return OperatorKeys(
         account,
-        {one: new_bls_key() for one in sets if one.number not in ecdsa_sets},
-        {one: new_account() for one in sets if one.number in ecdsa_sets},
+        {operator_set: new_bls_key() for operator_set in sets if operator_set.number not in ecdsa_sets},
+        {operator_set: new_account() for operator_set in sets if operator_set.number in ecdsa_sets},
     )
 
 

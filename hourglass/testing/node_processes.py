@@ -37,9 +37,9 @@ class NodeProcess:
 
     async def start(self, environment: Mapping[str, str] | None = None) -> None:
         """Start the node and wait for its `ready` line. Raises ConfigError with the node's last output on failure."""
-        wanted = NodeLaunch(self.arguments, {**_surroundings(), **(environment or {})}, os.getcwd())
+        launch = NodeLaunch(self.arguments, {**_surroundings(), **(environment or {})}, os.getcwd())
         with self.log.open("ab") as log:
-            starting = asyncio.create_task(ForkedNode.start(wanted, log))
+            starting = asyncio.create_task(ForkedNode.start(launch, log))
             try:
                 self.process = await asyncio.shield(starting)
             except asyncio.CancelledError:

@@ -93,9 +93,9 @@ class PacedChain:
     async def _answer(self, method: str, read: Callable[[], T]) -> T:
         self.requests[method] += 1
         await asyncio.sleep(self.round_trip_s / 2)
-        answer = read()
+        response = read()
         await asyncio.sleep(self.round_trip_s / 2)
-        return answer
+        return response
 
     def _fork(self, number: int) -> int:
         return max((fork for fork, first in enumerate(self._forks, 1) if first <= number), default=0)

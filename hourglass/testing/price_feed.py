@@ -23,12 +23,12 @@ async def serve_prices(
     seed: int, series: Sequence[int] = SERIES_CENTS, host: str = "127.0.0.1", port: int = 0
 ) -> AsyncIterator[str]:
     """Serve prices for the duration of the context. Yields the base URL, to which each operator appends its name."""
-    asked: dict[str, int] = {}
+    last_step: dict[str, int] = {}
 
     async def price(request: web.Request) -> web.Response:
-        who = request.match_info["operator"]
-        step = asked[who] = asked.get(who, -1) + 1
-        noise = Random(f"{seed}/{who}/{step}").randint(-NOISE_CENTS, NOISE_CENTS)
+        operator = request.match_info["operator"]
+        step = last_step[operator] = last_step.get(operator, -1) + 1
+        noise = Random(f"{seed}/{operator}/{step}").randint(-NOISE_CENTS, NOISE_CENTS)
         cents = series[step % len(series)] + noise
         return web.json_response(
             {"price": cents / 100, "source": "replayed series with noise, for demonstration"}

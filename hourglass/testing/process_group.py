@@ -28,13 +28,15 @@ class _Group:
 
     @classmethod
     def start(cls) -> "_Group":
-        read, held = os.pipe()
+        read, write_fd = os.pipe()
         try:
             actions = [(os.POSIX_SPAWN_DUP2, read, 0)]
             command = [SHELL, "-c", UNTIL_CLOSED]
-            return cls(os.posix_spawn(SHELL, command, os.environ, file_actions=actions, setpgroup=0), held)
+            return cls(
+                os.posix_spawn(SHELL, command, os.environ, file_actions=actions, setpgroup=0), write_fd
+            )
         except BaseException:
-            os.close(held)
+            os.close(write_fd)
             raise
         finally:
             os.close(read)

@@ -110,16 +110,21 @@ async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path
 def _write_bus(plan: WrittenPlan, network: WrittenNetwork) -> None:
     sets = tuple(map(identified, plan.operator_sets))
     plans: dict[str, Access] = {OBSERVER: observer_access()}
-    plans |= {agent_consumer(one): agent_access(one, sets) for one in network.operators.values()}
-    plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in network.aggregators.values()}
-    members = [BusMember(name, one) for name, one in plans.items()]
+    plans |= {
+        agent_consumer(operator): agent_access(operator, sets) for operator in network.operators.values()
+    }
+    plans |= {
+        aggregator_consumer(aggregator): aggregator_access(aggregator, sets)
+        for aggregator in network.aggregators.values()
+    }
+    members = [BusMember(name, access) for name, access in plans.items()]
     leaves = tuple(
-        Leaf(server, tuple(agent_consumer(network.operators[name]) for name in behind))
-        for server, behind in plan.leaves.items()
+        Leaf(server, tuple(agent_consumer(network.operators[name]) for name in operator_names))
+        for server, operator_names in plan.leaves.items()
     )
-    elsewhere = {} if plan.on_one_machine else {"nodes_in": INSTALLED_IN, "servers_in": SERVERS_IN}
-    place = Topology(plan.bus, leaves, **elsewhere)
-    write_bus(network.folder / BUS, members, place, datetime.now(UTC))
+    install_paths = {} if plan.on_one_machine else {"nodes_in": INSTALLED_IN, "servers_in": SERVERS_IN}
+    topology = Topology(plan.bus, leaves, **install_paths)
+    write_bus(network.folder / BUS, members, topology, datetime.now(UTC))
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,19 +28,19 @@ class SecondChain:
 
     def settings(self) -> dict[str, Any]:
         """Return the `chains` entry with which aggregators and CLI commands connect to the destination chain."""
-        named = OtherChainConfig(
+        config = OtherChainConfig(
             chain_id=self.anvil.chain_id,
             rpc_url=self.anvil.rpc_url,
             deliveries=str(self.deliveries),
             # Local ether is worth nothing.
             budget_ether_per_day=100.0,
         )
-        return named.model_dump(mode="json", exclude_defaults=True)
+        return config.model_dump(mode="json", exclude_defaults=True)
 
     def watched(self) -> dict[str, Any]:
         """Return the `chains` entry for agents, which only read the destination chain and need no budget."""
-        named = self.settings()
-        return {name: value for name, value in named.items() if name in WatchedChainConfig.model_fields}
+        config = self.settings()
+        return {name: value for name, value in config.items() if name in WatchedChainConfig.model_fields}
 
 
 @asynccontextmanager
@@ -59,8 +59,8 @@ async def second_chain(
         await anvil.request("anvil_loadState", await first.request("anvil_dumpState"))
         avs, number = deployment.identified(operator_set)
         verifier = deployment.ecdsa_table if is_ecdsa else deployment.operator_table
-        believed = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD
+        verifier_arguments = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD
         script = await DeploymentScript.by(anvil, deployment.admin)
-        deliveries = script.deploy("RemoteDeliveries", first.chain_id, str(reports), *believed)
+        deliveries = script.deploy("RemoteDeliveries", first.chain_id, str(reports), *verifier_arguments)
         await script.run()
         yield SecondChain(anvil, reports, deliveries)

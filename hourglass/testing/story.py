@@ -55,7 +55,7 @@ class LocalChain:
             anvil: The local network's anvil.
             say: The function that prints messages for the user.
         """
-        return cls(anvil.rpc, tuple(one.address for one in anvil.accounts), say, ceil(anvil.block_s))
+        return cls(anvil.rpc, tuple(account.address for account in anvil.accounts), say, ceil(anvil.block_s))
 
     async def send(
         self, to: Address, function: str = "", *arguments: Any, sender: int = 0, wei: int = 0
@@ -81,8 +81,8 @@ class LocalChain:
             "value": hex(wei),
             "data": "0x" + (parsed(function).calldata(arguments).hex() if function else ""),
         }
-        sent = await self._asked("eth_sendTransaction", transaction)
-        while (receipt := await self.rpc.request("eth_getTransactionReceipt", sent)) is None:
+        tx_hash = await self._asked("eth_sendTransaction", transaction)
+        while (receipt := await self.rpc.request("eth_getTransactionReceipt", tx_hash)) is None:
             await asyncio.sleep(POLL_S)
         if receipt["status"] != "0x1":
             raise ContractError(f"{to} refuses {function or 'ether'}")
@@ -101,10 +101,10 @@ class LocalChain:
         Raises:
             ContractError: The call reverted.
         """
-        asked = parsed(function)
-        call = {"to": str(to), "data": "0x" + asked.calldata(arguments).hex()}
-        answer = await self._asked("eth_call", call, "latest")
-        return asked.answer(bytes.fromhex(answer[2:]))
+        signature = parsed(function)
+        call = {"to": str(to), "data": "0x" + signature.calldata(arguments).hex()}
+        returned = await self._asked("eth_call", call, "latest")
+        return signature.answer(bytes.fromhex(returned[2:]))
 
     async def until(self, to: Address, function: str, *arguments: Any) -> Any:
         """Poll a contract function until it returns a truthy value, such as True or a non-zero number.
@@ -122,9 +122,9 @@ class LocalChain:
             ContractError: The call reverted.
         """
         async with asyncio.timeout(PATIENCE_S):
-            while not (answer := await self.call(to, function, *arguments)):
+            while not (returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
-            return answer
+            return returned
 
     async def _asked(self, method: str, *parameters: Any) -> Any:
         try:

@@ -53,11 +53,16 @@ async def deploy_mailbox(
     mailbox = script.deploy(MAILBOX, str(deployment.operator_table), str(deployment.ecdsa_table))
     admin = str(deployment.admin.address)
     script.call(MAILBOX, mailbox, SETUP_GAS, "initialize", admin, 0, admin)
-    for operator_set, one in terms.items():
-        hook = script.deploy("FlatFeeHook", one.fee)
-        which = (str(operator_set.avs), operator_set.number)
+    for operator_set, task_terms in terms.items():
+        hook = script.deploy("FlatFeeHook", task_terms.fee)
+        set_struct = (str(operator_set.avs), operator_set.number)
         script.call(
-            MAILBOX, mailbox, SETUP_GAS, "setExecutorOperatorSetTaskConfig", which, one.as_tuple(hook)
+            MAILBOX,
+            mailbox,
+            SETUP_GAS,
+            "setExecutorOperatorSetTaskConfig",
+            set_struct,
+            task_terms.as_tuple(hook),
         )
     await script.run()
     return mailbox
@@ -73,8 +78,8 @@ async def create_task(
     """Create a task from the sender's account and return the task hash. Raises RevertedError if the TaskMailbox
     reverts.
     """
-    which = (str(operator_set.avs), operator_set.number)
-    data = load_contract(MAILBOX).call("createTask", (str(refund_collector), which, payload))
+    set_struct = (str(operator_set.avs), operator_set.number)
+    data = load_contract(MAILBOX).call("createTask", (str(refund_collector), set_struct, payload))
     receipt = await sender.send(CallContract(mailbox.address, data))
     (created,) = (
         logged.event

@@ -161,8 +161,8 @@ async def _awaited(main: Callable[[], Awaitable[T]]) -> T:
 
 
 def _cancel_rest(loop: VirtualTimeLoop) -> None:
-    rest = asyncio.all_tasks(loop)
-    for task in rest:
+    remaining = asyncio.all_tasks(loop)
+    for task in remaining:
         task.cancel()
-    if rest:
-        loop.run_until_complete(asyncio.gather(*rest, return_exceptions=True))
+    if remaining:
+        loop.run_until_complete(asyncio.gather(*remaining, return_exceptions=True))
