@@ -1,6 +1,6 @@
-"""Compile the contracts and write what running needs of them into the Python package: `make abi`.
+"""Compiles the contracts and writes their ABIs and bytecode into the Python package. Run with `make abi`.
 
-Plain Python: it needs forge and solc (`npm ci` in this folder) and nothing else.
+The script needs only the standard library, forge and solc (`npm ci` in this folder).
 """
 
 import json
@@ -63,12 +63,12 @@ CONTRACTS_FOR_PROJECTS = (
     "services/local/InterestVault",
     "services/local/Vault",
 )
-"""Deployed by projects: each is there with its source, and all that this imports."""
+"""The contracts that generated projects deploy. Each is exported with its source and all of its imports."""
 DENSE = ("Schedules",)
-"""Compiled for size: they create other contracts."""
+"""The contracts that are optimized for size, because they embed the bytecode of contracts that they create."""
 IMPORT = re.compile(r'^import .*"(\.{1,2}/[^"]+)";', re.MULTILINE)
 CALLED_THROUGH = {"WorkflowStateMachine": ("WorkflowRegistry",)}
-"""Whom a contract delegates calls to: whoever calls it meets all of these, too."""
+"""Delegate-call targets by contract. Their functions, events and errors are merged into the contract's ABI."""
 ERRORS_THROUGH = {
     "WorkflowStateMachine": (
         "TriggerConditions",
@@ -78,7 +78,7 @@ ERRORS_THROUGH = {
     ),
     "TaskMailbox": ("OperatorTable", "EcdsaOperatorTable"),
 }
-"""Whose errors come out of it."""
+"""The contracts whose errors can bubble up through each contract. Those errors are merged into its ABI."""
 
 
 class NoForgeError(RuntimeError):
@@ -86,17 +86,17 @@ class NoForgeError(RuntimeError):
 
 
 def forge() -> Path:
-    """The forge that npm installed for this machine. Raises NoForgeError."""
+    """Return the path of the forge binary that npm installed. Raises NoForgeError if there is none."""
     found = sorted(CONTRACTS.glob("node_modules/@foundry-rs/forge-*/bin/forge*"))
     if not found:
-        raise NoForgeError("There is no forge here: run `npm ci` in contracts/.")
+        raise NoForgeError("forge was not found: run `npm ci` in contracts/.")
     return found[0]
 
 
 def compile_contracts(process_group: int | None = None) -> None:
-    """Build sources and tests; forge keeps what has not changed. Raises CalledProcessError, having said why.
+    """Build the contracts and their tests incrementally. Raises CalledProcessError after forge has printed its errors.
 
-    `process_group`: forge and its compilers run in this one, if not in the caller's.
+    forge and its compilers run in `process_group`, or by default in the caller's process group.
     """
     build = [forge(), "build", "--quiet"]
     subprocess.run(build, cwd=CONTRACTS, check=True, process_group=process_group)
@@ -110,10 +110,10 @@ def compile_contracts(process_group: int | None = None) -> None:
 
 
 def exported(name: str) -> str:
-    """The text of a contract's data file, from forge's output: ABI and creation bytecode.
+    """Return the JSON text of a contract's data file, which holds the ABI and the creation bytecode.
 
-    The ABI is all that callers of the contract meet, also what it passes on to others and what comes from them.
-    Deterministic: the compiler appends no metadata, and the ABI comes in the compiler's own order.
+    The ABI includes the entries of delegate-call targets, and errors that bubble up from other contracts. The output is
+    deterministic: the compiler appends no metadata, and the ABI keeps the compiler's order.
     """
     artifact = _artifact(name)
     abi = list(artifact["abi"])
@@ -126,7 +126,7 @@ def exported(name: str) -> str:
 
 
 def for_projects() -> dict[str, str]:
-    """What `hourglass new` puts into projects, by path: sources, and beside them what forge makes of them."""
+    """Return the Solidity sources and compiled artifacts that `hourglass new` copies into projects, by path."""
     files: dict[str, str] = {}
     for name in CONTRACTS_FOR_PROJECTS:
         _add_source(f"{name}.sol", files)
@@ -137,7 +137,7 @@ def for_projects() -> dict[str, str]:
 
 
 def _add_source(path: str, files: dict[str, str]) -> None:
-    """The source, and all that it imports."""
+    """Add a source file to `files`, along with its transitive imports."""
     if path in files:
         return
     files[path] = (CONTRACTS / "src" / path).read_text("utf-8")
@@ -153,7 +153,7 @@ def _artifact(name: str) -> dict[str, Any]:
 
 
 def _each_once(abi: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Without repetitions, such as an error that two contracts declare alike; the order stays."""
+    """Remove duplicate ABI entries, such as an error that two contracts declare, and preserve the order."""
     seen: dict[str, dict[str, Any]] = {}
     for entry in abi:
         types = [_type(one) for one in entry.get("inputs", ())]
@@ -167,7 +167,7 @@ def _type(entry: dict[str, Any]) -> str:
 
 
 def main() -> int:
-    """Compile and write."""
+    """Compile the contracts, and write the package's ABI files and the project templates' contracts."""
     compile_contracts()
     PACKAGE_DATA.mkdir(exist_ok=True)
     for name in EXPORTED:

@@ -1,4 +1,4 @@
-"""Writes the messages of gRPC services from our own .proto files, for `make stubs`; a test proves them current."""
+"""Generates protobuf message classes from the .proto files, for `make stubs`. A test checks that they are current."""
 
 import sys
 from pathlib import Path
@@ -9,12 +9,12 @@ PROTOS = Path(__file__).parent
 ROOT = PROTOS.parent
 
 STUBS = (("cerberus", "hourglass/cerberus/wire"), ("performer", "agent/performers/wire"))
-"""A folder of .proto files here, and the package that their stubs go to."""
+"""Pairs of a folder of .proto files and the package that receives the generated stubs."""
 
 
 def write(folder: str, package: str, root: Path) -> None:
-    """The stubs of one folder, below this root. Raises RuntimeError if protoc refuses a file."""
-    # Mapped, so that stubs import each other by the package's full name.
+    """Generate one folder's stubs under `root`. Raises RuntimeError if protoc fails."""
+    # Map the folder to the package path, so that stubs import each other by their full package name.
     paths = [
         f"--proto_path={package}={PROTOS / folder}",
         f"--proto_path={Path(protoc.__file__).parent / '_proto'}",
@@ -22,7 +22,7 @@ def write(folder: str, package: str, root: Path) -> None:
     outputs = [f"--{kind}_out={root}" for kind in ("python", "pyi")]
     files = [f"{package}/{path.name}" for path in sorted((PROTOS / folder).glob("*.proto"))]
     if protoc.main(["protoc", *paths, *outputs, *files]):
-        raise RuntimeError(f"protoc refuses protos/{folder}")
+        raise RuntimeError(f"protoc failed to compile protos/{folder}")
 
 
 if __name__ == "__main__":

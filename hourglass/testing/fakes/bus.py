@@ -1,8 +1,8 @@
-"""The in-memory twin of the bus: same promises, same weaknesses, with faults drawn from a seed.
+"""In-memory fake of the message bus, with the same delivery guarantees as NATS and seeded fault injection.
 
-A `MemoryHub` stands for the server, each `MemoryBus` for one connection to it, and its `Link` for the network between
-them. It passes the same test suite as the real client. It takes time from the event loop, so it also runs on virtual
-time.
+`MemoryHub` models the server, `MemoryBus` models one client connection, and `Link` models the network between the two.
+The fake passes the same test suite as the real client. All timing uses the event loop's clock, so the fake also runs on
+virtual time.
 """
 
 import asyncio
@@ -20,30 +20,32 @@ ACK_WAIT_S = 30.0
 """Redelivery after this time without an acknowledgement, as with the real consumers."""
 RECONNECT_S = 0.05
 BATCH = 256
-"""Most unacknowledged deliveries to one consumer, as in one pull request."""
+"""The maximum number of in-flight deliveries to one consumer, like the batch size of a NATS pull request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Faults:
-    """Probabilities, from 0 to 1, of what happens to a published message."""
+    """The probabilities, from 0 to 1, that a published message is dropped, duplicated or delayed."""
 
     drop: float = 0.0
-    """The stream acknowledges the message but does not store it."""
+    """The probability that the stream acknowledges a message without storing it."""
     duplicate: float = 0.0
     delay: float = 0.0
-    """The message arrives up to `max_delay_s` late, and so possibly after later ones."""
+    """The probability that a message arrives up to `max_delay_s` late, possibly out of order."""
     max_delay_s: float = 0.4
 
 
 @dataclass(slots=True)
 class Link:
-    """The network between one node and the hub. Each direction fails by itself; delayed messages arrive in any
-    order."""
+    """The simulated network between one node and the hub.
+
+    Each direction can fail independently, and delayed messages may arrive out of order.
+    """
 
     sends: bool = True
-    """Do the node's messages reach the hub?"""
+    """Whether the node's messages reach the hub."""
     hears: bool = True
-    """Do the hub's messages reach the node, publish acknowledgements included?"""
+    """Whether the hub's messages, including publish acknowledgements, reach the node."""
     delay_s: tuple[float, float] = (0.0, 0.0)
     """Shortest and longest delay of a delivery."""
 
@@ -54,16 +56,16 @@ class _Stored:
     data: bytes
     traceparent: str | None
     at: float
-    """The time of storing, by the event loop's clock."""
+    """The event loop time at which the message was stored."""
     tried: set[str] = field(default_factory=set)
-    """Durables that this message was delivered to before."""
+    """The names of the durable consumers to which this message has been delivered."""
 
 
 @dataclass(slots=True)
 class _Durable:
     subjects: tuple[str, ...]
     since: float
-    """When the consumer was created, by the event loop's clock, as all times here."""
+    """The event loop time at which the consumer was created."""
     last: float | None = None
     """When the consumer last took a message."""
     notes: Notes = dict
@@ -71,7 +73,7 @@ class _Durable:
     """One marker for each connection that waits for messages."""
     next: int = 0
     unacknowledged: dict[int, float] = field(default_factory=dict)
-    """Position in the stream, and the time of redelivery."""
+    """The redelivery time of each unacknowledged message, by stream position."""
 
 
 @dataclass(slots=True)
@@ -93,19 +95,19 @@ class _Waiting:
 
 @dataclass(slots=True)
 class MemoryHub:
-    """What all connections share: the server."""
+    """The fake NATS server that all `MemoryBus` connections share."""
 
     random: Random = field(default_factory=lambda: Random(0))
     faults: Faults = Faults()
     full: bool = False
-    """The disk is full: the hub refuses to store messages."""
+    """Simulates a full disk: the hub rejects new messages."""
     streams: dict[str, _Stream] = field(default_factory=dict)
     _up: bool = True
     _waiting: dict[_Waiting, None] = field(default_factory=dict)
 
     @property
     def up(self) -> bool:
-        """False while it is down."""
+        """Whether the hub is running. Set to False to simulate an outage."""
         return self._up
 
     @up.setter
@@ -114,7 +116,7 @@ class MemoryHub:
         self.notify()
 
     def wipe(self) -> None:
-        """Forget everything: streams, messages, consumers."""
+        """Delete all streams, messages and consumers."""
         self.streams.clear()
         self.notify()
 
@@ -124,11 +126,11 @@ class MemoryHub:
         self.notify()
 
     def durable(self, stream: str, name: str) -> _Durable | None:
-        """None if the stream or the consumer does not exist."""
+        """Return a durable consumer, or None if the stream or the consumer does not exist."""
         return self.streams[stream].durables.get(name) if stream in self.streams else None
 
     def delete_durable(self, name: str) -> None:
-        """Delete this durable in every stream. Once recreated, it begins with the stream's first message."""
+        """Delete a durable consumer from every stream. A recreated consumer starts at the stream's first message."""
         for stream in self.streams.values():
             stream.durables.pop(name, None)
         self.notify()
@@ -162,7 +164,7 @@ class MemoryHub:
 
 @dataclass(frozen=True, slots=True)
 class MemoryDelivery:
-    """One message as it arrived."""
+    """A message delivered by the fake bus."""
 
     subject: str
     data: bytes
@@ -181,7 +183,7 @@ class MemoryDelivery:
 
 @dataclass(slots=True)
 class MemoryBus:
-    """One connection to a hub."""
+    """One client connection to a `MemoryHub`."""
 
     hub: MemoryHub
     publish_timeout_s: float = 5.0
@@ -196,13 +198,13 @@ class MemoryBus:
         self._make_streams()
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
-        """Raise BusError unless the hub answers and stores messages."""
+        """Raise BusError unless the hub is reachable and can store messages."""
         await self.ensure_streams(streams)
         if self.hub.full:
             raise BusError(Reason.BUS_FULL, "the hub's disk is full")
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
-        """Returns once the stream has acknowledged the message."""
+        """Publish a message and wait for the stream's acknowledgement. Raises BusError on failure."""
         await self._until(lambda: self.hub.up and self.link.sends and not self.hub.full)
         self._make_streams()
         stream = next((s for s in self.hub.streams.values() if matches_any(s.spec.subjects, subject)), None)
@@ -214,7 +216,7 @@ class MemoryBus:
         await self._until(lambda: self.link.hears)
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
-        """The messages that the stream holds now, oldest first."""
+        """Yield the stream's stored messages on the given subjects, oldest first."""
         await self._until(self._is_linked)
         kept = self.hub.streams.get(stream)
         for one in () if kept is None else tuple(kept.messages):
@@ -222,7 +224,7 @@ class MemoryBus:
                 yield StoredMessage(one.subject, one.data, one.at)
 
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
-        """State of a node's consumer; None if it does not exist."""
+        """Return the state of a node's durable consumer, or None if the consumer does not exist."""
         await self._until(self._is_linked)
         found = self.hub.durable(stream, durable)
         if found is None:
@@ -230,7 +232,7 @@ class MemoryBus:
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
     async def remembers_since(self, stream: str) -> float | None:
-        """When the stream was created: a stream of this hub never drops messages for lack of space."""
+        """Return the stream's creation time. The fake never evicts messages, so its history is complete from then on."""
         await self._until(self._is_linked)
         kept = self.hub.streams.get(stream)
         return None if kept is None else kept.since
@@ -256,7 +258,7 @@ class MemoryBus:
         notes: Notes = dict,
         only: Subjects = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[MemoryDelivery]]:
-        """Deliveries on these subjects to this durable consumer."""
+        """Subscribe a durable consumer to the given subjects, and yield an iterator of deliveries."""
         me = object()
         try:
             # Closed explicitly: the garbage collector would close it at a time that no seed reproduces.
@@ -269,13 +271,13 @@ class MemoryBus:
     async def listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
     ) -> int:
-        """How many connections wait for this consumer's messages now."""
+        """Return the number of connections that are currently subscribed to a durable consumer."""
         await self._until(self._is_linked)
         found = self.hub.durable(stream, durable)
         return 0 if found is None else len(found.listeners)
 
     async def certified_until(self) -> float | None:
-        """None, since a bus in memory has no certificate."""
+        """Return None, since the fake bus has no TLS certificate that could expire."""
         return None
 
     async def _deliveries(

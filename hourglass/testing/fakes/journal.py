@@ -1,4 +1,4 @@
-"""The journal's in-memory twin: the same promises, on a disk that only its owner can lose."""
+"""In-memory fake of the agent's journal (the slashing-protection database), with the same guarantees."""
 
 from collections.abc import Iterable
 from contextlib import AbstractContextManager, nullcontext
@@ -12,7 +12,7 @@ from messages.types import Attestation, Observation
 
 @dataclass(slots=True)
 class MemoryJournal:
-    """A `SlotJournal`. What it holds outlives the node that wrote it, as a disk does."""
+    """An in-memory `SlotJournal`. A test can pass the same instance to a restarted node to simulate a persistent disk."""
 
     _attestations: dict[ObservationSlot, dict[Round, JournalEntry]] = field(default_factory=dict)
     _observations: dict[ObservationSlot, Observation] = field(default_factory=dict)
@@ -22,7 +22,7 @@ class MemoryJournal:
     _latest_ticks: dict[PastAttempt, Tick] = field(default_factory=dict)
 
     def copy(self) -> "MemoryJournal":
-        """What a backup would hold: the same until now, and nothing of what comes."""
+        """Return an independent snapshot of the journal, to simulate a backup."""
         attestations = {slot: dict(rounds) for slot, rounds in self._attestations.items()}
         return MemoryJournal(
             attestations,
@@ -34,7 +34,7 @@ class MemoryJournal:
         )
 
     def may_have(self, slot: ObservationSlot | Slot) -> bool:
-        """Has anything of this slot to be looked up?"""
+        """Return True if the journal may hold an attestation or an observation for the slot."""
         slot = slot.observation_slot if isinstance(slot, Slot) else slot
         return slot in self._attestations or slot in self._observations
 
@@ -48,25 +48,24 @@ class MemoryJournal:
         return self._observations.get(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
-        """What was signed in this very slot, if anything was."""
+        """Return the journal entry for exactly this slot and round, or None if nothing was signed."""
         return self._attestations.get(slot.observation_slot, {}).get(slot.round)
 
     def is_past(self, slot: ObservationSlot | Slot) -> bool:
-        """Has another one, that was taken in, forgotten anything that was signed in this attempt? May this one have in
-        this tick?"""
+        """Return True if signatures for the slot may have been pruned, by this journal or by an imported journal."""
         if slot.tick and self._latest_ticks.get(_attempt(slot), 0) >= slot.tick + KEPT_TICKS:
             return True
         return (slot.execution_id, slot.phase_index, slot.attempt) in self._past
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
-        """What stands for this slot from now on: this entry if there was none, else the older one."""
+        """Record an attestation unless the slot already has one, and return the slot's stored entry."""
         slot = attestation.slot
         self._forget_old_ticks(slot)
         rounds = self._attestations.setdefault(slot.observation_slot, {})
         return rounds.setdefault(slot.round, JournalEntry(digest, attestation))
 
     def record_observation(self, observation: Observation) -> Observation:
-        """What stands for this slot from now on: this one if there was none, else the older one."""
+        """Record an observation unless the slot already has one, and return the slot's stored observation."""
         self._forget_old_ticks(observation.slot)
         return self._observations.setdefault(observation.slot, observation)
 
@@ -80,12 +79,12 @@ class MemoryJournal:
             self._observations.pop(old, None)
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Both only ever rise."""
+        """Advance the heartbeat time and the watermark. Neither value ever decreases."""
         self.alive = ChainTime(max(self.alive or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 
     def one_commit(self) -> AbstractContextManager[None]:
-        """All is kept at once here."""
+        """Return a no-op transaction context, since in-memory writes take effect immediately."""
         return nullcontext()
 
     def record_all(
@@ -96,7 +95,7 @@ class MemoryJournal:
         watermark: ChainTime,
         past: Iterable[PastAttempt] = (),
     ) -> None:
-        """What another journal holds, where this one has nothing."""
+        """Import another journal's records. Existing entries take precedence."""
         for one in entries:
             self.record_attestation(one.digest, one.attestation)
         for observation in observations:

@@ -1,1 +1,1 @@
-"""The chain's in-memory twin, for tests and the simulator: the contracts' rules on plain values, behind one port."""
+"""In-memory fake of the chain for tests and the simulator. It reimplements the contracts' rules in Python."""

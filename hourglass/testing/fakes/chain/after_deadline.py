@@ -1,6 +1,6 @@
-"""Predicts what the contract does when an attempt ends without a result.
+"""Models what the contract's `checkPhaseTimeout` does when an attempt ends without a result.
 
-The contract decides (`checkPhaseTimeout`); the in-memory chain and tests use these functions.
+The fake chain and the tests use this model.
 """
 
 from enum import Enum
@@ -12,7 +12,7 @@ from hourglass.workflow.phases import PhaseType
 
 
 class AfterDeadline(Enum):
-    """What follows an attempt's missed deadline."""
+    """The action that the contract takes after an attempt misses its deadline."""
 
     END_EXECUTION = "the execution's own deadline has passed, so nothing can follow"
     SKIP = "the condition has not held, and the definition says to go on without the phase"
@@ -27,9 +27,9 @@ def after_deadline(
     execution_deadline: ChainTime | None,
     is_met: bool = False,
 ) -> AfterDeadline:
-    """The first rule that applies. `phase` is open, and its deadline has passed at `now`.
+    """Return the action for an open phase whose deadline has passed at `now`.
 
-    `is_met`: whether earlier results alone fulfil its condition.
+    `is_met` is True if the results of earlier phases alone satisfy the phase's condition.
     """
     if execution_deadline is not None and now > execution_deadline:
         return AfterDeadline.END_EXECUTION
@@ -40,8 +40,11 @@ def after_deadline(
 
 
 def _may_be_unmet(definition: PhaseDefinition, phase: PhaseState, is_met: bool) -> bool:
-    """Results and a source's trigger are on-chain. For other conditions the contract can't know whether operators saw
-    them hold."""
+    """Return True if the contract must treat the phase's condition as possibly unmet.
+
+    Earlier results and source triggers are on-chain. For other conditions, the contract cannot know what operators
+    observed.
+    """
     if definition.phase_type is not PhaseType.CONDITIONAL:
         return False
     if phase.status is PhaseStatus.CONDITIONAL_WAITING:

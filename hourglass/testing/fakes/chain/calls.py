@@ -1,6 +1,6 @@
-"""Performs calls by the state machine's rules, on plain values. Pure.
+"""Executes transactions on the fake chain according to the rules of `WorkflowStateMachine`. No I/O.
 
-It follows `WorkflowStateMachine` where the order is visible: which refusal comes first. Effects of a call are in
+Checks run in the same order as in the contract, so a call reverts with the same error. The state transitions are in
 `transitions.py`.
 """
 
@@ -103,17 +103,17 @@ from hourglass.workflow.trigger_rules import Facts, TriggerDataError, holds
 from hourglass.workflow.validation import validate
 
 MAX_TRIGGERS = 16
-"""The most trigger sources that a workflow may authorise."""
+"""The maximum number of trigger sources that a workflow may authorize."""
 WHOLE_PHASE = Tick(0)
 ONLY_ROUND = Round(0)
 
 
 @dataclass(slots=True)
 class Performance(Progress):
-    """One call while it is performed. Its changes count only if `perform` returns."""
+    """Executes one call on a copy of the contract state. The caller keeps the changes only if `perform` returns."""
 
     def perform(self, call: Call) -> None:
-        """Raises RevertedError where the contract reverts."""
+        """Execute the call. Raises RevertedError where the real contract would revert."""
         match call:
             case RegisterWorkflow():
                 self._register(call)
@@ -146,10 +146,10 @@ class Performance(Progress):
             case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
                 CoverCall(self, self._perform_as).performed(call)
             case CallContract():
-                pass  # The ledger has no code at other addresses, and such a call does nothing.
+                pass  # The fake has no code at other addresses, so the call is a no-op.
 
     def _perform_as(self, sender: Address, call: Call) -> None:
-        """Perform a contract's call of the state machine."""
+        """Execute an internal call to the state machine with the given sender."""
         own = Performance(self.home, self.state, self.block, sender, contracts=self.contracts)
         own.perform(call)
         self.state = own.state
@@ -262,8 +262,10 @@ class Performance(Progress):
         self.state = replace(self.state, max_table_age_s=age_s)
 
     def _require_tables(self, workflow: RegisteredWorkflow, lasting: bool) -> None:
-        """Check that every phase's operator set has a table with enough stake; `lasting`: one that could last its
-        timeout."""
+        """Check that every phase's operator set has a table with enough stake.
+
+        With `lasting`, also check that the table's staleness limit is at least the phase's timeout.
+        """
         for index, phase in enumerate(workflow.definition.phases):
             operator_set = workflow.operator_set(PhaseIndex(index))
             table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
@@ -357,7 +359,7 @@ class Performance(Progress):
                 pass
         self.advance(which)
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
     def _workflow(self, which: WorkflowId) -> RegisteredWorkflow:
         workflow = self.state.workflows.get(which)
@@ -386,7 +388,7 @@ class Performance(Progress):
     def _holds(
         self, call: Trigger, execution: ExecutionState, workflow: RegisteredWorkflow, attempt: Attempt
     ) -> bool:
-        """Does the phase's condition hold, by the contract's state and this data?"""
+        """Return True if the phase's condition holds for the on-chain state and the call's trigger data."""
         phase = workflow.definition.phases[call.phase_index]
         results = (result or b"" for _, result in execution.results(phase.dependencies))
         words = tuple(result if len(result) == WORD_BYTES else b"" for result in results)
@@ -423,7 +425,7 @@ def contract_accepts(contract: MemoryContract | None, digest: Digest, signature:
 
 
 def played_approval(digest: Digest, signer: Address) -> bytes:
-    """Stands for an approval by an account whose key a test does not have. Only the in-memory chain takes it."""
+    """Build a mock approval signature for an account without using its key. Only the fake chain accepts the signature."""
     return bytes(signer) + digest.ljust(SIGNATURE_BYTES - len(signer), b"\xff")
 
 

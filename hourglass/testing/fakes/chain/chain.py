@@ -1,8 +1,8 @@
-"""The chain's in-memory twin: an endpoint to a `Ledger`, tested by the same suite as the real client.
+"""In-memory fake of the chain client: an RPC endpoint for a `Ledger`, tested by the same suite as the real client.
 
-Several endpoints may share one ledger, each with its own faults: a `MemoryChain` that lags or fails simulates a node
-with a bad endpoint. The twin has no fee vault, so it takes no ether. Of other contracts' events (`logs_matching`) it
-has only those that a test has put into the ledger.
+Several endpoints can share one ledger, each with its own faults. A `MemoryChain` that lags or fails simulates a node
+with a bad endpoint. The fake has no fee vault, so the state machine accepts no ether. For third-party contracts,
+`logs_matching` returns only the events that a test added to the ledger.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
@@ -54,16 +54,16 @@ FINALITY_BLOCKS = 64
 """Two epochs, as on anvil."""
 
 Before = Callable[[str], Awaitable[None]]
-"""Called with the method's name before each request. It may raise ChainError, or wait, as endpoints do."""
+"""A fault-injection hook, called with the method name before each request. The hook may sleep or raise ChainError."""
 
 
 async def _at_once(_method: str) -> None:
-    """An endpoint without faults."""
+    """Do nothing. This is the default request hook, for an endpoint without faults."""
 
 
 @dataclass(slots=True)
 class MemoryChain:
-    """One endpoint. `lag` hides this many of the newest blocks from its reads."""
+    """A fake RPC endpoint for a `Ledger`. `lag` is the number of latest blocks that the endpoint does not see yet."""
 
     ledger: Ledger
     before: Before = _at_once
@@ -71,43 +71,43 @@ class MemoryChain:
 
     @property
     def chain_id(self) -> ChainId:
-        """The ledger's."""
+        """The ledger's chain ID."""
         return self.ledger.home.chain_id
 
     @property
     def state_machine(self) -> Address:
-        """The ledger's."""
+        """The address of the ledger's state machine."""
         return self.ledger.home.state_machine
 
     @property
     def heads(self) -> None:
-        """None: followers poll."""
+        """Always None: the fake has no new-head subscription, so followers poll."""
 
     # ── Blocks and events ─────────────────────────────────────────────────────────────────────────────
 
     async def head(self) -> Block:
-        """The newest visible block."""
+        """Return the latest block that this endpoint sees."""
         await self.before("head")
         return self._seen.header
 
     async def newest(self) -> Mined:
-        """The same block with the contracts' state, for the twins of other contracts."""
+        """Return the visible head block together with the contract state, for use by the other contract fakes."""
         mined = self.ledger.mined((await self.head()).number)
         assert mined is not None
         return mined
 
     async def check_id(self) -> None:
-        """The ledger is one chain."""
+        """Do nothing, since the fake's chain ID cannot mismatch."""
 
     def clock(self) -> float:
-        """The newest block's time: it only advances with the ledger."""
+        """Return the head block's timestamp. The fake's clock advances only when a block is mined."""
         return float(self.ledger.head.timestamp)
 
     async def check_lag(self, newest: Block, now: float) -> None:
-        """The ledger's clock is not this machine's."""
+        """Do nothing, since the ledger's clock is unrelated to wall-clock time."""
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """None if the block is not visible."""
+        """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")
         return next((one.header for one in self._visible(number, number)), None)
 
@@ -117,36 +117,36 @@ class MemoryChain:
         return BlockNumber(max(0, self._seen.header.number - FINALITY_BLOCKS))
 
     async def start_block(self) -> BlockNumber:
-        """Genesis: the contracts exist from the start."""
+        """Return block 0, since the fake's contracts exist from genesis."""
         await self.before("start_block")
         return START_BLOCK
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
-        """The visible events of these blocks."""
+        """Return the state machine's events in an inclusive block range."""
         await self.before("events")
         return tuple(event for block in self._visible(first, last) for event in block.events)
 
     async def events_about(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
-        """The events about one execution."""
+        """Return one execution's events in an inclusive block range."""
         events = await self.events(first, last)
         return tuple(one for one in events if getattr(one.event, "execution_id", None) == execution_id)
 
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
-        """The events of exactly this block. Raises ChainError if it is not visible."""
+        """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.before("events_of")
         return self._require(block).events
 
     # ── The contracts ─────────────────────────────────────────────────────────────────────────────────
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:
-        """None for an unknown id."""
+        """Return a registered workflow, or None if the ID is unknown."""
         await self.before("workflow")
         return self._seen.state.workflows.get(workflow_id)
 
     async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
-        """The newest version."""
+        """Return the latest version of a creator's workflow, or None if there is none."""
         await self.before("latest_workflow")
         versions = [
             workflow
@@ -156,12 +156,12 @@ class MemoryChain:
         return max(versions, key=lambda workflow: workflow.version, default=None)
 
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
-        """The phases that the creator named; the twin always has the function."""
+        """Return the phases for which the creator chose to store only result hashes."""
         await self.before("hash_only_phases")
         return self._seen.state.hash_only.get(workflow_id, frozenset())
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
-        """None for an unknown id."""
+        """Return an execution's state, or None if the ID is unknown."""
         await self.before("execution")
         seen = self._seen
         found = seen.state.executions.get(execution_id)
@@ -183,7 +183,7 @@ class MemoryChain:
         )
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
-        """None for an unknown execution or phase."""
+        """Return a phase's state, or None if the execution or the phase is unknown."""
         await self.before("phase")
         seen = self._seen
         execution = seen.state.executions.get(execution_id)
@@ -201,7 +201,11 @@ class MemoryChain:
         indices: Sequence[PhaseIndex],
         before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
-        """These phases as they would stand after the results."""
+        """Simulate submitting the certified results, and return the phases' states.
+
+        The phases in `before` are read before the simulation, and those in `indices` after. Returns None without batch
+        support.
+        """
         await self.before("phases_after")
         if not self.ledger.takes_batches:
             return None
@@ -219,7 +223,9 @@ class MemoryChain:
         )
 
     def beside(self, state_machine: Address) -> "MemoryChain":
-        """Raises ChainError(CONTRACT_MISSING) for any address but its own: the ledger has one state machine."""
+        """Return this endpoint. Raises ChainError(CONTRACT_MISSING) for any address but the ledger's only state
+        machine.
+        """
         if state_machine != self.state_machine:
             raise ChainError(Reason.CONTRACT_MISSING, f"There is no state machine at {state_machine}.")
         return self
@@ -233,7 +239,7 @@ class MemoryChain:
         return tuple(log for log in logs if matches(log.topics, topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
-        """All logs of a visible transaction, in order. A log that a test added has a transaction without a receipt."""
+        """Return a transaction's logs in order. Logs that a test injected have a transaction hash but no receipt."""
         await self.before("logs_of")
         receipt = self.ledger.receipt(tx_hash)
         first, last = (0, self.ledger.head.number) if receipt is None else (receipt.block, receipt.block)
@@ -251,7 +257,7 @@ class MemoryChain:
         return await self.call_at(to, data, self._seen.header)
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
-        """What `Reports` says as of the block; of any other contract the answer that the test set, at every block."""
+        """Call a contract at a block. `Reports` uses that block's state, while mock contracts ignore the block."""
         await self.before("call_at")
         mined = self._require(block)
         if to == REPORTS and self.ledger.remote_consumers:
@@ -265,33 +271,33 @@ class MemoryChain:
     async def accepts_approval(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
-        """The answer of the contract that the test set, at every block."""
+        """Return True if the account's mock contract accepts the signature (ERC-1271)."""
         await self.before("accepts_approval")
         self._require(block or self._seen.header)
         return contract_accepts(self.ledger.contracts.get(account), digest, signature)
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
-        """None if it is not a schedule for events."""
+        """Return the block from which an event schedule watches events, or None if the account is no event schedule."""
         await self.before("schedule_since")
         schedule = self._require(block).state.schedules.get(account)
         return schedule.kind.since if schedule is not None and isinstance(schedule.kind, Events) else None
 
     async def balance_at(self, account: Address, block: Block) -> int:
-        """The balance that the test set for the contract; otherwise as `balance`."""
+        """Return a mock contract's configured balance, or the ledger's default balance for other accounts."""
         await self.before("balance_at")
         self._require(block)
         contract = self.ledger.contracts.get(account)
         return self.ledger.balance_wei if contract is None else contract.balance
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the contract lists."""
+        """Return the aggregators on the state machine's allowlist."""
         await self.before("aggregators")
         return self._seen.state.aggregators
 
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> AnyTable:
-        """Raises ChainError(TABLE_UNAVAILABLE) if there is none."""
+        """Return the operator table at a reference timestamp. Raises ChainError(TABLE_UNAVAILABLE) if there is none."""
         await self.before("operator_table")
         table = self._seen.state.table(operator_set, reference_timestamp)
         if table is None:
@@ -303,44 +309,51 @@ class MemoryChain:
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
-        """Nobody: the twin's verifier has every operator proven each time."""
+        """Return an empty set: the fake verifier caches no operators, so every non-signer needs a proof."""
         return frozenset()
 
     # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
 
     async def balance(self, account: Address) -> int:
-        """A schedule's own balance; one common value for all other accounts."""
+        """Return a schedule's deposit, or the ledger's default balance for any other account."""
         await self.before("balance")
         schedule = self._seen.state.schedules.get(account)
         return self.ledger.balance_wei if schedule is None else schedule.balance_wei
 
     async def next_nonce(self, address: Address) -> int:
-        """The nonce after the pool's transactions, as in the pending state."""
+        """Return the account's next nonce, counting transactions in the mempool."""
         await self.before("next_nonce")
         return self.ledger.next_nonce(address)
 
     async def mined_nonce(self, address: Address) -> int:
-        """The nonce as of the newest visible block."""
+        """Return the account's nonce at the visible head block."""
         await self.before("mined_nonce")
         return self._seen.nonces.get(address, 0)
 
     async def new_slot_gas(self) -> int:
-        """The price on chains that charge storage like execution."""
+        """Return the gas cost of a new storage slot on a chain with standard storage pricing."""
         return USUAL_SLOT
 
     async def fees(self) -> FeeQuote:
-        """The ledger's present fees."""
+        """Return the ledger's base fee and a fixed priority fee."""
         await self.before("fees")
         return FeeQuote(self.ledger.base_fee_wei, PRIORITY_FEE_WEI)
 
     async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
-        """Raises RevertedError if the call would revert at the head, or after the pool's transactions."""
+        """Simulate the call and return a fixed gas estimate. Raises RevertedError if the call would revert.
+
+        With `after_pool`, the simulation runs after the mempool's transactions.
+        """
         await self.before("estimate_gas")
         self.ledger.simulate(call, sender, self._seen, after_pool)
         return GAS_USED
 
     async def batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
-        """The calls that would succeed together, after the pool's transactions if any is contested."""
+        """Return a batch of the calls that would succeed, or None if there are fewer than two or batches are
+        unsupported.
+
+        If any call is contested, the simulation runs after the mempool's transactions.
+        """
         await self.before("batch")
         if not self.ledger.takes_batches:
             return None
@@ -351,25 +364,25 @@ class MemoryChain:
         return Batch(taken, (GAS_USED,) * len(taken), GAS_USED) if len(taken) > 1 else None
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
-        """Put the transaction into the pool."""
+        """Submit a transaction to the mempool and return its hash."""
         await self.before("send")
         return self.ledger.submit(call, plan, account)
 
     async def receipt(self, tx_hash: TxHash) -> Receipt | None:
-        """None until a visible block contains it."""
+        """Return a transaction's receipt, or None until the transaction is in a visible block."""
         await self.before("receipt")
         found = self.ledger.receipt(tx_hash)
         return found if found is not None and found.block <= self._seen.header.number else None
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
-        """A transaction's calldata; None until a visible block contains it."""
+        """Return a transaction's calldata, or None until the transaction is in a visible block."""
         found = await self.receipt(tx_hash)
         block = None if found is None else self.ledger.mined(found.block)
         sent = () if block is None else block.transactions
         machine = load_contract("WorkflowStateMachine")
         return next((calldata(machine, one.call) for one in sent if one.tx_hash == tx_hash), None)
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
     def _require(self, block: Block) -> Mined:
         found = next(self._visible(block.number, block.number), None)
@@ -391,7 +404,7 @@ class MemoryChain:
         return mined
 
     def _visible(self, first: int, last: int) -> Iterator[Mined]:
-        """The blocks of this range that the endpoint shows."""
+        """Return the blocks in an inclusive range that this endpoint sees."""
         numbers = range(first, min(last, self._seen.header.number) + 1)
         return filter(None, map(self.ledger.mined, numbers))
 
@@ -399,7 +412,7 @@ class MemoryChain:
 def _view(
     seen: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
 ) -> PhaseView:
-    """`getPhase`: zeros for everything that has not happened."""
+    """Build the result of the contract's `getPhase`. Fields that are not set yet are zero."""
     definition, phase = workflow.definition.phases[index], execution.phase(index)
     started, completed = phase.started, phase.completed
     opening = seen.state.openings.get(

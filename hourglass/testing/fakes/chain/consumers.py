@@ -1,4 +1,4 @@
-"""Consumer contracts in memory: the code at an address, and its reaction to a certified result. Pure."""
+"""In-memory fakes of consumer contracts and other contracts on the fake chain. No I/O."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ USUAL_GAS = 60_000
 
 @dataclass(frozen=True, slots=True)
 class ReportedResult:
-    """The argument of a consumer's call: the contract's struct, field for field."""
+    """The certified result that a consumer contract receives, with the same fields as the Solidity struct."""
 
     execution_id: ExecutionId
     execution_number: int
@@ -30,7 +30,7 @@ class ReportedResult:
 
 
 class ConsumerReverted(Exception):
-    """The consumer refuses the result now. `data` is its contract's revert data."""
+    """Raised by a fake consumer to simulate a revert. `data` is the revert data."""
 
     def __init__(self, data: bytes) -> None:
         super().__init__(data)
@@ -38,14 +38,15 @@ class ConsumerReverted(Exception):
 
     @classmethod
     def saying(cls, text: str) -> "ConsumerReverted":
-        """The revert of `require(false, text)`."""
+        """Build the revert that `require(false, text)` would produce."""
         return cls(ERROR + encode(["string"], [text]))
 
 
 Judge = Callable[[ReportedResult, Sequence[ReportedResult]], None]
-"""Judges a result, given those that the consumer has processed. Raises ConsumerReverted to refuse.
+"""A fake consumer's logic. It receives a result and the previously processed results, and may raise ConsumerReverted.
 
-Like a contract's code, it runs at every simulation, and again when the call is mined, so it must have no side effects.
+Like contract code, the function runs in every simulation and again when the call is mined, so it must have no side
+effects.
 """
 
 
@@ -55,23 +56,24 @@ def accept(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class MemoryConsumer:
-    """The code at an address. The chain remembers which results it has processed."""
+    """A fake consumer contract. The ledger records which results the consumer has processed."""
 
     judge: Judge = accept
     gas: int = USUAL_GAS
-    """Gas that a call uses. With less, it fails without a reason."""
+    """The gas that a call uses. With a lower gas limit, the call reverts without revert data."""
     is_receiver: bool = False
-    """Was it written for Chainlink's CRE? Then `Deliveries` judges for it whose result it is, and how old."""
+    """Whether the consumer is a Chainlink CRE receiver, for which `Deliveries` checks the initiator and result order.
+    """
 
 
 class MemoryContract(Protocol):
-    """One contract. It answers the same at every block."""
+    """A mock contract whose responses do not depend on the block."""
 
     @property
     def balance(self) -> int:
-        """Its ether, in wei."""
+        """The contract's ether balance, in wei."""
         ...
 
     def call(self, data: bytes) -> bytes:
-        """The answer to this calldata. Raises ContractError if it refuses."""
+        """Return the return data for the given calldata. Raises ContractError to simulate a revert."""
         ...

@@ -1,6 +1,6 @@
-"""The rules of `ExecutionCover` and its buyers' accounts, for their twin. Pure.
+"""In-memory fake of the `ExecutionCover` insurance contract and its buyer accounts. No I/O.
 
-It has no fee vault, and leaves out which conditions and operators can be covered.
+The fake has no fee vault, and does not check which conditions and operators are insurable.
 """
 
 from collections.abc import Callable
@@ -25,12 +25,12 @@ class CoverCall:
     """One call of `ExecutionCover`, or of a buyer's account."""
 
     progress: Progress
-    """The changes so far."""
+    """The state changes of the current transaction."""
     perform: Callable[[Address, ExecuteWorkflow | CancelExecution], None]
-    """Perform this account's call of the state machine."""
+    """Calls the state machine with the given sender."""
 
     def performed(self, call: CallContract) -> None:
-        """Raises RevertedError where the contract reverts."""
+        """Execute the call. Raises RevertedError where the real contract would revert."""
         if call.to != COVER:
             self._by_an_account(call)
             return
@@ -63,7 +63,7 @@ class CoverCall:
                 self._owe(self.progress.sender, -amount)
                 self._keep(balance_wei=self._own.balance_wei - amount)
             case function, _:
-                raise ValueError(f"the twin of ExecutionCover does not have {function}")
+                raise ValueError(f"the in-memory fake of ExecutionCover does not implement {function}")
 
     def _by_an_account(self, call: CallContract) -> None:
         buyer = self._own.buyers[call.to]
@@ -71,7 +71,7 @@ class CoverCall:
         if self.progress.sender != buyer:
             raise refusal("NotAllowed", str(buyer).lower(), str(self.progress.sender).lower())
         if function != "cancel":
-            raise ValueError(f"the twin of CoverAccount does not have {function}")
+            raise ValueError(f"the in-memory fake of CoverAccount does not implement {function}")
         self.perform(call.to, CancelExecution(ExecutionId(arguments[0])))
 
     def _start(self, number: int, amount: int, payload: bytes, value_wei: int) -> None:
@@ -126,7 +126,7 @@ class CoverCall:
     # ── Changes ───────────────────────────────────────────────────────────────────────────────────────
 
     def _offered(self, number: int, **changes: Any) -> None:
-        """Change an offer of the sender's own."""
+        """Update an offer. Reverts unless the sender is the offer's underwriter."""
         expected, actual = self._own.offers[number].underwriter, self.progress.sender
         if actual != expected:
             raise refusal("NotTheUnderwriter", str(expected).lower(), str(actual).lower())

@@ -1,4 +1,4 @@
-"""The twin's state of `ExecutionCover`. Pure."""
+"""State of the fake `ExecutionCover` insurance contract."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -7,48 +7,48 @@ from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, WorkflowId
 
 COVER = Address(b"\xc0" * ADDRESS_BYTES)
-"""The twin's address."""
+"""The address of the fake `ExecutionCover` contract."""
 
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """An underwriter's offer."""
+    """An underwriter's offer to insure executions of a workflow."""
 
     underwriter: Address
     workflow_id: WorkflowId
     payload_hash: bytes
     most_wei: int
-    """The most that is covered at a time."""
+    """The maximum total amount that the offer insures at any one time."""
     premium_bps: int
     free_wei: int
     covered_wei: int = 0
     rests: bool = False
-    """Has something been paid out since the underwriter last renewed it?"""
+    """Whether the offer is suspended after a payout, until the underwriter renews it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Cover:
-    """Cover of one execution."""
+    """The insurance of one execution."""
 
     buyer: Address
     offer: int
     amount_wei: int
-    """0 once it is settled."""
+    """The insured amount, which becomes 0 on settlement."""
     paid_wei: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class CoverState:
-    """The contract, with the accounts that start covered executions."""
+    """The storage of the fake `ExecutionCover` contract, including the buyer accounts."""
 
     balance_wei: int = 0
     offers: tuple[Offer, ...] = ()
     covers: Mapping[ExecutionId, Cover] = field(default_factory=dict)
     owed_wei: Mapping[Address, int] = field(default_factory=dict)
     buyers: Mapping[Address, Address] = field(default_factory=dict)
-    """The buyers, by the accounts that act for them."""
+    """Maps each `CoverAccount` address to the buyer that controls the account."""
 
 
 def account_of(buyer: Address) -> Address:
-    """The account that starts this buyer's covered executions."""
+    """Return the address of the account that starts a buyer's insured executions."""
     return Address(keccak(COVER + buyer)[-ADDRESS_BYTES:])

@@ -1,6 +1,6 @@
-"""The twin of `Deliveries`. It shares ledger, blocks and clock with the state machine, so reorgs affect both.
+"""In-memory fake of the `Deliveries` client. It shares the state machine's ledger, so reorgs affect both contracts.
 
-It neither refunds gas nor supports starters (`setStarter`).
+The fake does not reimburse gas and does not support `setStarter`.
 """
 
 from dataclasses import dataclass
@@ -30,47 +30,47 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 
 @dataclass(slots=True)
 class MemoryDeliveries:
-    """A `deliveries.port.Deliveries`, through one endpoint."""
+    """Fake `Deliveries` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake `Deliveries` contract."""
         return DELIVERIES
 
     # ── Events ────────────────────────────────────────────────────────────────────────────────────────
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
-        """The visible events of these blocks."""
+        """Return the `Deliveries` events in an inclusive block range."""
         head = await self.chain.head()
         blocks = (self.chain.ledger.mined(number) for number in range(first, min(last, head.number) + 1))
         return tuple(event for block in blocks if block is not None for event in block.deliveries)
 
     async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
-        """The events of exactly this block. Raises ChainError if it is not visible."""
+        """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.chain.events_of(block)
         found = self.chain.ledger.mined(block.number)
         return () if found is None else found.deliveries
 
-    # ── How things stand ──────────────────────────────────────────────────────────────────────────────
+    # ── State queries ─────────────────────────────────────────────────────────────────────────────────
 
     async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
-        """The consumer that is called with the phase's results now."""
+        """Return the consumer that is registered for a phase, or None."""
         return (await self.chain.newest()).state.consumers.get((workflow_id, phase_index))
 
     async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
-        """Has the consumer processed the phase's result in the execution with this number?"""
+        """Return True if the phase's result has been delivered for the execution with the given number."""
         return (workflow_id, phase_index, number) in (await self.chain.newest()).state.delivered
 
     async def executions_before(self, block: BlockNumber) -> int:
-        """How many executions had started before this block."""
+        """Return the number of executions that started before the given block."""
         await self.chain.before("executions_before")
         mined = self.chain.ledger.mined(block - 1)
         return 0 if mined is None else len(mined.state.executions)
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
-        """The workflow of the execution."""
+        """Return an execution's workflow ID, or None if the execution is unknown."""
         view = await self.chain.execution(execution_id)
         return None if view is None else view.workflow_id
 
@@ -82,7 +82,7 @@ class MemoryDeliveries:
         return number_of(state, execution_id)
 
     async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Does the workflow's creator answer for executions that this account starts?"""
+        """Return True if the workflow's creator sponsors the account's executions. Here only the creator qualifies."""
         workflow = (await self.chain.newest()).state.workflows.get(workflow_id)
         return workflow is not None and workflow.creator == initiator
 
@@ -91,7 +91,7 @@ class MemoryDeliveries:
     async def prepare(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
-        """Simulate the delivery."""
+        """Simulate a delivery, and return either the call to send or the reason why the call would revert."""
         seen = await self.chain.newest()
         data = load_contract("Deliveries").call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result

@@ -1,5 +1,4 @@
-"""The rules of the contract `Deliveries`, for its twin. Pure: it follows the contract where order and refusals are
-visible."""
+"""Rules of the fake `Deliveries` contract, with the same check order and errors as the real contract. No I/O."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -25,7 +24,7 @@ from hourglass.workflow.identifiers import (
 )
 
 DELIVERIES = Address(b"\xde" * ADDRESS_BYTES)
-"""The twin's address."""
+"""The address of the fake `Deliveries` contract."""
 SET_CONSUMER = keccak(b"setConsumer(bytes32,uint32,address,uint32)")[:SELECTOR_BYTES]
 MAX_GAS_LIMIT = 10_000_000
 MAX_REASON_BYTES = 256
@@ -35,7 +34,7 @@ READING_GAS = 130_000
 
 
 class DeliveriesReverted(RevertedError):
-    """`data` is the contract's revert data."""
+    """A revert of the fake `Deliveries` contract. `data` is the ABI-encoded revert data."""
 
     def __init__(self, contract: str, name: str, *fields: object) -> None:
         super().__init__(reason_of(name, fields), name, in_words(name, fields))
@@ -106,7 +105,7 @@ def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
 
 
 def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime) -> None:
-    """What the contract judges for a consumer that can't. Raises DeliveriesReverted."""
+    """Check the initiator, start time and order of a result on behalf of a CRE receiver. Raises DeliveriesReverted."""
     creator, number = certified.creator, certified.execution_number
     if certified.initiator != creator:
         raise DeliveriesReverted("Deliveries", "StartedByStranger", str(creator), str(certified.initiator))
@@ -121,7 +120,7 @@ def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], na
 
 
 def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResult:
-    """The result as the state machine has it. Raises DeliveriesReverted if the arguments have another."""
+    """Verify the delivery arguments against the state machine and build the result. Raises DeliveriesReverted."""
     machine, which, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
     state, home = progress.state, progress.home
     execution = state.executions.get(which)

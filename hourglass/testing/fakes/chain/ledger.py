@@ -1,6 +1,7 @@
-"""The chain behind the in-memory endpoints: blocks, a pool of transactions, and time that moves only on request.
+"""The blockchain behind the fake endpoints: blocks, a mempool and a manually advanced clock.
 
-No event loop, no clock, no randomness: the ledger's owner mines, advances time and triggers reorgs.
+The ledger is deterministic and uses no event loop or wall clock. The caller mines blocks, advances time and triggers
+reorgs.
 """
 
 from collections.abc import Mapping, Sequence
@@ -51,15 +52,16 @@ GENESIS_TIME = ChainTime(1_700_000_000)
 BLOCK_TIME_S = 1
 """The default time between two blocks: timestamps strictly rise."""
 GAS_USED = 250_000
-"""Every transaction uses this much: the twin does not model gas."""
+"""The gas that every transaction uses, since the fake does not meter gas."""
 BASE_FEE_WEI = 10**9
 ENOUGH_GAS, ENOUGH_FEE_WEI = 1_000_000, 1_000 * BASE_FEE_WEI
 REPLACEMENT_PERCENT = 110
-"""What a replacement with the same nonce must offer, as nodes demand."""
+"""The minimum fee of a replacement transaction, as a percentage of the original's fee. Real nodes have the same rule.
+"""
 
 TWO_THIRDS = BasisPoints(6_667)
 ECDSA_DOMAIN_SEPARATOR = ecdsa_domain_separator(Address(b"\xec" * 20))
-"""For the verifier of ECDSA operator sets, at an address that nothing else uses here."""
+"""The EIP-712 domain separator of the fake ECDSA verifier, whose address is otherwise unused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +76,7 @@ class PooledTransaction:
 
 @dataclass(frozen=True, slots=True)
 class Mined:
-    """One block with its effects."""
+    """A mined block with its transactions, events and resulting contract state."""
 
     header: Block
     state: ContractState
@@ -90,9 +92,9 @@ class Mined:
 
 @dataclass(slots=True)
 class Ledger:
-    """One chain with one state machine and its operator table. The admin has every role, as after `initialize`.
+    """A fake chain with one state machine and its operator tables. The admin has every role, as after `initialize`.
 
-    With `auto_mine` every transaction is mined as it arrives, as anvil does.
+    With `auto_mine`, each transaction is mined on arrival, as on anvil.
     """
 
     home: MachineSettings
@@ -101,21 +103,21 @@ class Ledger:
     takes_batches: bool = True
     """False simulates a state machine of an older release, without `batch`."""
     drop_transactions: bool = False
-    """Accept transactions and drop them, as a full pool does."""
+    """Whether to accept transactions and then silently drop them, as a full mempool does."""
     base_fee_wei: int = BASE_FEE_WEI
     balance_wei: int = 10_000 * 10**18
-    """Every account's balance: gas is free here."""
+    """The balance reported for every account. Gas is never deducted."""
     genesis_time: ChainTime = GENESIS_TIME
     trigger_sources: tuple[Address, ...] = ()
-    """Accounts that may open gates in every workflow, beside the admin."""
+    """The accounts, in addition to the admin, that may trigger conditional phases of any workflow."""
     code: dict[Address, MemoryConsumer] = field(default_factory=dict)
     """Consumer contracts by address. They may be added, removed and changed at any time."""
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
-    """Other contracts, which can be read."""
+    """Read-only mock contracts, by address."""
     remote_consumers: RemoteConsumers = field(default_factory=dict)
-    """Contracts on other chains that act on results."""
+    """The consumer contracts registered on destination chains."""
     emitters: dict[Address, bytes] = field(default_factory=dict)
-    """Contracts that log each word that they are called with, and the topic of that event."""
+    """Event topics of mock emitter contracts, by address. An emitter logs one event per 32-byte word of calldata."""
     _blocks: list[Mined] = field(default_factory=list)
     _pool: list[PooledTransaction] = field(default_factory=list)
     _receipts: dict[TxHash, Receipt] = field(default_factory=dict)
@@ -128,16 +130,16 @@ class Ledger:
         genesis = Block(BlockNumber(0), self._hash(b"", 0), bytes(WORD_BYTES), self.genesis_time)
         self._blocks.append(Mined(genesis, state, {}))
 
-    # ── What stands ───────────────────────────────────────────────────────────────────────────────────
+    # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
     @property
     def newest(self) -> Mined:
-        """The newest block."""
+        """The head block, with its contract state."""
         return self._blocks[-1]
 
     @property
     def head(self) -> Block:
-        """The newest block's header."""
+        """The header of the head block."""
         return self.newest.header
 
     def mined(self, number: int) -> Mined | None:
@@ -149,26 +151,26 @@ class Ledger:
         return self._receipts.get(tx_hash)
 
     def next_nonce(self, address: Address) -> int:
-        """The nonce after the last transaction that is mined, or pending without a gap."""
+        """Return the account's next nonce, counting mempool transactions up to the first nonce gap."""
         nonce = self.newest.nonces.get(address, 0)
         waiting = {one.plan.nonce for one in self._pool if one.sender == address}
         while nonce in waiting:
             nonce += 1
         return nonce
 
-    # ── What happens ──────────────────────────────────────────────────────────────────────────────────
+    # ── State changes ─────────────────────────────────────────────────────────────────────────────────
 
     def send(self, call: Call, account: SigningAccount, ahead: int = 0) -> TxHash:
-        """Submit the account's next transaction, with gas and a fee that suffice. `ahead`: nonces to leave free."""
+        """Submit the account's next transaction with sufficient gas and fees. `ahead` is the number of nonces to skip."""
         nonce = self.next_nonce(account.address) + ahead
         return self.submit(call, TransactionPlan(nonce, ENOUGH_GAS, ENOUGH_FEE_WEI, BASE_FEE_WEI), account)
 
     def submit(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Accept a transaction. Raises ChainError(NONCE_USED | FEE_TOO_LOW | REPLACEMENT_UNDERPRICED) as nodes do."""
         if plan.nonce < self.newest.nonces.get(account.address, 0):
-            raise ChainError(Reason.NONCE_USED, f"It is {plan.nonce}.")
+            raise ChainError(Reason.NONCE_USED, f"The transaction's nonce is {plan.nonce}.")
         if plan.max_fee_per_gas_wei < self.base_fee_wei:
-            raise ChainError(Reason.FEE_TOO_LOW, "Its fee is below the base fee.")
+            raise ChainError(Reason.FEE_TOO_LOW, "The transaction's maximum fee is below the base fee.")
         self._taken += 1
         tx_hash = TxHash(keccak(b"transaction" + account.address + self._taken.to_bytes(WORD_BYTES, "big")))
         if self.drop_transactions:
@@ -180,7 +182,7 @@ class Ledger:
         return tx_hash
 
     def _replace(self, sender: Address, plan: TransactionPlan) -> None:
-        """Remove a transaction with the same nonce if this one offers enough."""
+        """Evict a mempool transaction with the same nonce. Raises ChainError if the replacement is underpriced."""
         for waiting in list(self._pool):
             if (waiting.sender, waiting.plan.nonce) != (sender, plan.nonce):
                 continue
@@ -189,7 +191,7 @@ class Ledger:
             self._pool.remove(waiting)
 
     def mine(self, after_s: int = BLOCK_TIME_S) -> Block:
-        """Mine a block this many seconds after the newest, with all executable transactions of the pool."""
+        """Mine a block `after_s` seconds after the head, including all executable mempool transactions."""
         if after_s < 1:
             raise ValueError("a block's timestamp must be later than its parent's")
         parent = self.newest
@@ -228,14 +230,17 @@ class Ledger:
         return header
 
     def advance(self, seconds: int) -> Block:
-        """Advance the chain's time by mining one block this much later."""
+        """Advance chain time by the given number of seconds, by mining one block."""
         return self.mine(seconds)
 
     def simulate(
         self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """The reverted calls of a batch. Raises RevertedError if the call would revert at the end of this block; at
-        the head, optionally after the pool's transactions."""
+        """Simulate a call on the state of block `at`, and return the sub-calls that revert if the call is a batch.
+
+        If `after_pool` is set and `at` is the head, mempool transactions are applied first. Raises RevertedError if the
+        call itself would revert.
+        """
         state = self._pending() if after_pool and at is self.newest else at.state
         performance = Performance(
             self.home,
@@ -250,7 +255,9 @@ class Ledger:
         return tuple(performance.reverted)
 
     def after(self, which: ExecutionId, certified: Sequence[PhaseCertificate], at: Mined) -> Mined:
-        """The block as if these results had been submitted in it. Those that it refuses are left out."""
+        """Return block `at` as if the certified results had been submitted in it. Results that would revert are
+        skipped.
+        """
         state = at.state
         for one in certified:
             with suppress(RevertedError, ValueError, LookupError):
@@ -271,7 +278,7 @@ class Ledger:
         max_staleness_s: int = 0,
         after_s: int = BLOCK_TIME_S,
     ) -> ReferenceTimestamp:
-        """Publish a new table of the set in a new block. Its curve follows from the members' keys.
+        """Publish a new operator table in a new block. The operators' key type determines the curve.
 
         Raises ValueError for an invalid table.
         """
@@ -296,27 +303,26 @@ class Ledger:
         sla_s: int = 120,
         threshold: BasisPoints | None = TWO_THIRDS,
     ) -> TaskHash:
-        """Create a plain task in the twin's mailbox, in a new block; returns its hash. Raises RevertedError if the
-        mailbox refuses."""
+        """Create a TaskMailbox task in a new block and return its hash. Raises RevertedError if the mailbox reverts."""
         self.mine()
         terms = TaskTerms(operator_set, payload, sla_s, threshold)
         state, task_hash = created(self.newest.state, self.home, self.head, terms)
         self._blocks[-1] = replace(self.newest, state=state)
-        # A task takes no result in its own block, and here only transactions produce blocks.
+        # The mailbox rejects a result in the task's creation block, and the fake mines no blocks by itself.
         self.mine()
         return task_hash
 
     def log(self, emitter: Address, topics: Sequence[bytes], data: bytes = b"") -> None:
-        """Add another contract's event, in a new block."""
+        """Emit an event of a third-party contract in a new block."""
         self.mine()
         log = ChainLog(self.head.number, emitter, tuple(topics), data, TxHash(keccak(self.head.hash)))
         self._blocks[-1] = replace(self.newest, logs=(*self.newest.logs, log))
 
     def reorg(self, depth: int, keep_transactions: bool = False, grow: int = 0) -> None:
-        """Replace the newest `depth` blocks by as many empty ones, and add `grow` more.
+        """Replace the latest `depth` blocks with new blocks, then mine `grow` additional blocks.
 
-        With `keep_transactions` the removed transactions return to the pool, and are mined with the first new block;
-        otherwise they are lost.
+        With `keep_transactions`, the removed transactions return to the mempool and are mined in the first new block.
+        Otherwise they are dropped.
         """
         if not 1 <= depth < len(self._blocks):
             raise ValueError(f"the chain has fewer than {depth} blocks to replace")
@@ -331,7 +337,7 @@ class Ledger:
         for _ in range(depth + grow):
             self.mine()
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
     def _ready(self) -> tuple[PooledTransaction, ...]:
         """The executable transactions: each account's in the order of their nonces, without gaps."""
@@ -344,7 +350,7 @@ class Ledger:
         return tuple(ready)
 
     def _pending(self) -> ContractState:
-        """The state once the pool is mined."""
+        """Return the contract state after applying the executable mempool transactions."""
         state = self.newest.state
         for one in self._ready():
             performance, _ = self._perform(one, self.head, state)
@@ -354,7 +360,7 @@ class Ledger:
     def _perform(
         self, one: PooledTransaction, header: Block, state: ContractState
     ) -> tuple[Performance, bool]:
-        """The changes of a transaction, and whether it succeeded."""
+        """Execute a transaction, and return its changes and whether it succeeded."""
         begun = partial(
             Performance,
             self.home,
@@ -382,11 +388,11 @@ class Ledger:
         return [ChainLog(header.number, one.call.to, (topic,), word, one.tx_hash) for word in words]
 
     def _price_of(self, plan: TransactionPlan) -> int:
-        """The price that it pays per unit of gas."""
+        """Return a transaction's effective gas price."""
         return min(plan.max_fee_per_gas_wei, self.base_fee_wei + plan.max_priority_fee_per_gas_wei)
 
     def _refunded_price(self, plan: TransactionPlan) -> int:
-        """The price at which contracts refund its gas: they cover a small tip alone."""
+        """Return the gas price at which contracts reimburse a transaction. Only a small priority fee is reimbursed."""
         return min(self._price_of(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
 
     def _hash(self, parts: bytes, timestamp: int) -> bytes:

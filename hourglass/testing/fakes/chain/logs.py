@@ -1,4 +1,4 @@
-"""The state machine's events as raw logs of a real chain: the reverse of `decoding`. Pure."""
+"""Encodes the fake chain's events as raw EVM logs, the inverse of event decoding. No I/O."""
 
 from dataclasses import fields
 from functools import lru_cache
@@ -20,7 +20,7 @@ def raw_log(state_machine: Address, logged: LoggedEvent) -> ChainLog:
 
 
 def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...], bytes]:
-    """Topics and data. Fields have the contract's names, apart from those that are composed here."""
+    """Encode an event as topics and data. Field names map directly to the ABI, apart from the special cases below."""
     name = type(event).__name__
     values = {in_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
     match event:
@@ -35,7 +35,7 @@ def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...
 
 
 def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainLog:
-    """The same for an event of `Deliveries`."""
+    """Return the log that eth_getLogs would return for an event of `Deliveries`."""
     event = logged.event
     values: dict[str, object]
     if isinstance(event, Delivered):

@@ -1,4 +1,4 @@
-"""The twin of a TaskMailbox. It shares ledger, blocks and clock with the state machine, so reorgs affect both."""
+"""In-memory fake of the TaskMailbox client. It shares the state machine's ledger, so reorgs affect both contracts."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
 
 @dataclass(slots=True)
 class MemoryMailbox:
-    """A `tasks.port.TaskMailbox`, through one endpoint."""
+    """Fake `TaskMailbox` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
@@ -27,11 +27,11 @@ class MemoryMailbox:
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake TaskMailbox."""
         return MAILBOX
 
     async def start_block(self) -> BlockNumber:
-        """Genesis."""
+        """Return block 0, since the fake TaskMailbox exists from genesis."""
         return await self.chain.start_block()
 
     async def head(self) -> Block:
@@ -43,13 +43,13 @@ class MemoryMailbox:
         return await self.chain.block(number)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedTaskEvent, ...]:
-        """The visible events of these blocks."""
+        """Return the task events in an inclusive block range."""
         head = await self.chain.head()
         numbers = range(first, min(last, head.number) + 1)
         return tuple(event for number in numbers for event in self._events_in(BlockNumber(number)))
 
     async def events_of(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
-        """The events of exactly this block. Raises ChainError if it is not visible."""
+        """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.chain.events_of(block)
         return tuple(self._events_in(block.number))
 
@@ -66,14 +66,14 @@ class MemoryMailbox:
                     index += 1
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
-        """The task as of the newest visible block."""
+        """Return a task's state at the visible head block, or None if the task is unknown."""
         mined = await self.chain.newest()
         return view(mined.state, mined.header, task_hash)
 
     async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
-        """Always empty: the twin's verifier stores no operators."""
+        """Return an empty set, since the fake verifier caches no operators."""
         return frozenset()
 
     async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
-        """Never needed: the twin has no gas limits."""
-        raise ChainError(Reason.TOO_MUCH_GAS, "The twin's verifier stores no operators.")
+        """Raise ChainError. The fake has no gas limit, so caching non-signers in advance is never necessary."""
+        raise ChainError(Reason.TOO_MUCH_GAS, "The in-memory fake's verifier does not cache operators.")

@@ -1,4 +1,4 @@
-"""What the contract `Reports` says, told from a ledger in memory."""
+"""Computes the cross-chain reports of the fake `Reports` contract from the ledger's state."""
 
 from collections.abc import Mapping
 
@@ -27,7 +27,7 @@ RemoteConsumers = Mapping[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]
 
 
 def answer_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> bytes:
-    """The answer to a call of `reportOf`. Raises RevertedError."""
+    """Execute a `reportOf` call and return its ABI-encoded report. Raises RevertedError on a revert."""
     asked = load_contract("Reports").arguments("reportOf", data)
     chain_id, execution_id, phase_index, number, result = asked
     execution = state.executions.get(execution_id)
@@ -54,7 +54,7 @@ def report_on(
     phase_index: PhaseIndex,
     result: bytes,
 ) -> bytes:
-    """A report with this result, whether or not the phase has it. Raises RevertedError without a consumer."""
+    """Encode a report for the given result without verifying the result. Raises RevertedError if there is no consumer."""
     execution = state.executions[execution_id]
     workflow = state.workflows[execution.workflow_id]
     consumer = consumers.get((execution.workflow_id, phase_index, chain_id))

@@ -1,4 +1,4 @@
-"""The twin of `Reports`. Its consumers are named in the ledger's second block, and stay."""
+"""In-memory fake of the `Reports` client. All consumers appear as registered in block 1."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,17 +18,17 @@ NAMED_IN = BlockNumber(1)
 
 @dataclass(slots=True)
 class MemoryReports:
-    """A `reports.port.Reports`, through one endpoint."""
+    """Fake `Reports` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake `Reports` contract."""
         return REPORTS
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedNaming, ...]:
-        """Consumers that were named in these blocks."""
+        """Return the consumer registration events in an inclusive block range."""
         if not first <= NAMED_IN <= last:
             return ()
         block = await self.chain.block(NAMED_IN)
@@ -43,24 +43,24 @@ class MemoryReports:
         )
 
     async def events_of(self, block: Block) -> tuple[LoggedNaming, ...]:
-        """The same in exactly this block."""
+        """Return the consumer registration events of one block."""
         return await self.events(block.number, block.number)
 
     async def consumer_of(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
-        """The consumer on that chain."""
+        """Return a phase's consumer on the given destination chain, or None."""
         return self.chain.ledger.remote_consumers.get((workflow_id, phase_index, chain_id))
 
     async def named(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> NamedConsumer:
-        """The consumer's account, and the time at which it was named."""
+        """Return the consumer's address and registration time."""
         consumer = await self.consumer_of(workflow_id, phase_index, chain_id)
         return NamedConsumer(ZERO_ADDRESS if consumer is None else consumer.account, NAMED_AT)
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
-        """What that chain is to be told now. Raises RevertedError if it is told nothing."""
+        """Return the cross-chain report for a destination chain. Raises RevertedError if no report is available."""
         which = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         contract = load_contract("Reports")
         question = contract.call("reportOf", chain_id, *which)

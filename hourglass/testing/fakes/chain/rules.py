@@ -1,7 +1,7 @@
-"""The contracts' state, and their rules that only read it: tables, certificates, refusals. Pure.
+"""State of the fake contracts, and read-only checks of operator tables and certificates. No I/O.
 
-The twin's state is one frozen value per block, so a reorg simply returns to an earlier value. Refusals carry the
-contract's own error names and fields.
+Each block has one immutable state value, so a reorg simply restores an earlier value. Reverts carry the real contracts'
+error names and fields.
 """
 
 from collections.abc import Mapping, Sequence
@@ -51,7 +51,7 @@ class MachineSettings:
 
 @dataclass(frozen=True, slots=True)
 class ExecutionPeriod:
-    """An execution's start, and its latest end; None: no overall deadline."""
+    """An execution's start time and overall deadline. The deadline is None if the workflow has no timeout."""
 
     started_at: ChainTime
     deadline: ChainTime | None
@@ -67,7 +67,7 @@ class AttemptStart:
 
 @dataclass(frozen=True, slots=True)
 class KeptTask:
-    """A task in the mailbox, with the blocks in which it was created and answered."""
+    """A stored TaskMailbox task, with the blocks in which the task was created and verified."""
 
     created: TaskCreated
     created_in: BlockNumber
@@ -77,7 +77,7 @@ class KeptTask:
     verified_in: BlockNumber = BlockNumber(-1)
 
     def status_at(self, now: ChainTime) -> TaskStatus:
-        """EXPIRED follows from the clock."""
+        """Return the task's status at the given time. An unverified task expires once its deadline has passed."""
         if self.verified is not None:
             return TaskStatus.VERIFIED
         return TaskStatus.EXPIRED if now > self.created.deadline else TaskStatus.CREATED
@@ -91,7 +91,7 @@ class ContractState:
     creators: frozenset[Address]
     pausers: frozenset[Address]
     trigger_sources: frozenset[Address]
-    """Sources for every workflow; a workflow may authorise more."""
+    """The accounts that may trigger phases of any workflow. A workflow may authorize additional accounts."""
     paused: bool = False
     bn254_end: ChainTime = ChainTime(0)
     """The last second at which BN254 keys are accepted; 0: no end."""
@@ -105,29 +105,30 @@ class ContractState:
     spans: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
     openings: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
     tables: Mapping[OperatorSetId, tuple[AnyTable, ...]] = field(default_factory=dict)
-    """Oldest first: phases pin the last, and its staleness limit applies to the set."""
+    """Each operator set's tables, oldest first. New phases pin the latest table, whose staleness limit applies to all.
+    """
     tasks: Mapping[TaskHash, KeptTask] = field(default_factory=dict)
     """The mailbox's tasks, in the order of their creation."""
     consumers: Mapping[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
     """The consumer of each phase's results."""
     named_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
-    """Since when that account is named."""
+    """The time at which each phase's current consumer address was registered."""
     delivered: frozenset[tuple[WorkflowId, PhaseIndex, int]] = frozenset()
-    """Results that a consumer has processed, by the execution's number."""
+    """The delivered results, as (workflow ID, phase index, execution number)."""
     acted: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
     """The results that each consumer has processed, in order."""
     schedules: Mapping[Address, KeptSchedule] = field(default_factory=dict)
-    """In the order of their creation."""
+    """The schedules by address, in order of creation."""
     cover: CoverState = field(default_factory=CoverState)
 
     def table(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> AnyTable | None:
-        """A published table."""
+        """Return an operator set's table at a reference timestamp, or None."""
         known = self.tables.get(operator_set, ())
         return next((table for table in known if table.reference_timestamp == timestamp), None)
 
 
 def refusal(name: str, *fields: object) -> RevertedError:
-    """A revert with this custom error."""
+    """Build the RevertedError for a Solidity custom error with the given fields."""
     shown = ", ".join(_shown(one) for one in fields)
     return RevertedError(reason_of(name, fields), name, f"{name}({shown})")
 
@@ -138,8 +139,10 @@ def refusal(name: str, *fields: object) -> RevertedError:
 def table_to_pin(
     state: ContractState, operator_set: OperatorSetId, required_stake: int, now: ChainTime
 ) -> AnyTable:
-    """The table for a phase that starts now. Raises RevertedError as `newest_table` does, and if its keys are no
-    longer accepted."""
+    """Return the operator table for a phase that starts now.
+
+    Raises RevertedError if the table is missing, has too little stake, or uses BN254 keys after their end date.
+    """
     tables = state.tables.get(operator_set, ())
     if not tables or tables[-1].curve is CurveType.BN254:
         require_bn254(state, now)
@@ -147,7 +150,7 @@ def table_to_pin(
 
 
 def newest_table(state: ContractState, operator_set: OperatorSetId, required_stake: int) -> AnyTable:
-    """The set's newest table. Raises RevertedError if there is none, or it holds too little stake."""
+    """Return an operator set's latest table. Raises RevertedError if the table is missing or has too little stake."""
     tables = state.tables.get(operator_set, ())
     if not tables:
         raise refusal("TableMissing", operator_set.avs, operator_set.number)
@@ -223,7 +226,7 @@ def verified_weights(
 def require_quorum(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> None:
-    """Raises RevertedError unless the stake suffices in every column and is positive in the first."""
+    """Raise RevertedError unless signed stake meets the threshold for every weight type and is positive for the first."""
     if signed[0] == 0:
         raise refusal("NoStakeSigned")
     for column, (have, whole) in enumerate(zip(signed, total, strict=True)):

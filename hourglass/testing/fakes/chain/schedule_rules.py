@@ -1,7 +1,6 @@
-"""The rules of `Schedules` and its schedules, for their twin. Pure: it follows the contracts where the order is
-visible.
+"""Rules of the fake `Schedules` contract and its schedules, with the same check order as the real contracts. No I/O.
 
-It has no fee vault, and so no fees and tokens.
+The fake has no fee vault, so it handles neither fees nor tokens.
 """
 
 from collections.abc import Callable, Mapping
@@ -36,11 +35,11 @@ from hourglass.workflow.schedules import ALL_RUNS, Overlap
 from hourglass.workflow.starting_event import StartingEvent, event_in, payload_of
 
 PAID_GAS = 205_000
-"""Gas of a start, as a schedule counts it: measured on the real contracts."""
+"""The gas that a schedule reimburses for one start, as measured on the real contracts."""
 DAY_S = 86_400
 RESTART_WINDOW_S = 3_600
 LOGGED_TOPICS = 4
-"""What the chain logs with an event, at most."""
+"""The maximum number of topics in an EVM log."""
 UINT256_MAX = 2**256 - 1
 
 
@@ -49,14 +48,14 @@ class ScheduleCall:
     """One call of `Schedules` or of a schedule."""
 
     progress: Progress
-    """The changes so far."""
+    """The state changes of the current transaction."""
     perform: Callable[[Address, ExecuteWorkflow | CancelExecution | CheckPhaseTimeout], None]
-    """Perform this account's call of the state machine."""
+    """Calls the state machine with the given sender."""
     address: Address
     """The called contract."""
 
     def performed(self, call: CallContract) -> None:
-        """Raises RevertedError where the contract reverts."""
+        """Execute the call. Raises RevertedError where the real contract would revert."""
         if self.address == SCHEDULES:
             self._made(call)
             return
@@ -82,7 +81,7 @@ class ScheduleCall:
             case _:
                 self._by_its_owner(function, arguments)
 
-    # ── The owner ─────────────────────────────────────────────────────────────────────────────────────
+    # ── Owner functions ───────────────────────────────────────────────────────────────────────────────
 
     def _made(self, call: CallContract) -> None:
         function, (terms, *at_least, limits) = load_contract("Schedules").called(call.data)
@@ -125,7 +124,7 @@ class ScheduleCall:
                     raise refusal("EtherRefused", str(own.owner).lower())
                 self._keep(balance_wei=own.balance_wei - taken)
             case _:
-                raise ValueError(f"the twin of a schedule does not have {function}")
+                raise ValueError(f"the in-memory fake of a schedule does not implement {function}")
 
     def _begin(self) -> None:
         """Reset the schedule to its next occurrence; earlier ones are dropped."""
@@ -138,7 +137,7 @@ class ScheduleCall:
             case Events() as events:
                 self._keep(kind=replace(events, since=self.progress.block.number))
 
-    # ── At certain times ──────────────────────────────────────────────────────────────────────────────
+    # ── Timed schedules ───────────────────────────────────────────────────────────────────────────────
 
     def _start_due(self) -> None:
         own, now = self._own, self.progress.now
@@ -165,13 +164,13 @@ class ScheduleCall:
         self._log_started(found.at, execution_id, self._settle())
 
     def _runs_on(self, execution_id: ExecutionId) -> bool:
-        """Does the execution run on, once the state machine knows which deadlines have passed?"""
+        """Time out the execution's overdue phases, then return True if the execution is still running."""
         for phase_index in overdue(self.progress.execution(execution_id), self.progress.now):
             if self.progress.execution(execution_id).status is ExecutionStatus.RUNNING:
                 self.perform(self.address, CheckPhaseTimeout(execution_id, phase_index))
         return self.progress.execution(execution_id).status is ExecutionStatus.RUNNING
 
-    # ── For events ────────────────────────────────────────────────────────────────────────────────────
+    # ── Event schedules ───────────────────────────────────────────────────────────────────────────────
 
     def _start_for(self, told: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
         transaction_hash, index, topics, data = told
@@ -234,7 +233,7 @@ class ScheduleCall:
         return execution.payload, latest
 
     def _run(self, payload: bytes, previous: Beginning | None = None) -> ExecutionId:
-        """Start an execution. The schedule pays for its owner and for listed aggregators."""
+        """Start an execution for an event. The schedule reimburses only its owner and allowlisted aggregators."""
         own, sender, event = self._own, self.progress.sender, event_in(payload)
         assert event is not None
         if own.is_paused or own.limits.runs == 0:
@@ -259,10 +258,10 @@ class ScheduleCall:
         assert isinstance(kind, Events)
         return kind
 
-    # ── Each of them ──────────────────────────────────────────────────────────────────────────────────
+    # ── Shared helpers ────────────────────────────────────────────────────────────────────────────────
 
     def _executed(self, payload: bytes) -> ExecutionId:
-        """Start the newest version of its workflow."""
+        """Start an execution of the latest version of the schedule's workflow."""
         own, home = self._own, self.progress.home
         version = self.progress.state.versions.get((own.creator, own.workflow), 0)
         if version == 0:
@@ -321,7 +320,10 @@ def overdue(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...]:
 
 
 def _matches(wanted: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
-    """A log has one form for each schedule, so that it can't be started by two."""
+    """Return True if a log's topics match the filter, where a zero topic is a wildcard.
+
+    The number of topics is bounded, so that one log cannot be submitted in two forms.
+    """
     return len(wanted) <= len(topics) <= max(len(wanted), LOGGED_TOPICS) and all(
         not any(one) or one == topic for one, topic in zip(wanted, topics, strict=False)
     )
@@ -332,5 +334,5 @@ def _reaches(at_least: int, data: bytes) -> bool:
 
 
 def _address(owner: Address, terms: tuple[Any, ...], number: int) -> Address:
-    """A new schedule's address, which binds owner and terms."""
+    """Derive a new schedule's address from its owner and terms."""
     return Address(keccak(SCHEDULES + owner + repr((terms, number)).encode())[-ADDRESS_BYTES:])

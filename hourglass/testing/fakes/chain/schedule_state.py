@@ -1,4 +1,4 @@
-"""The twin's state of each schedule. Pure."""
+"""State of the schedules on the fake chain."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from hourglass.workflow.occurrences import NextOccurrence, due
 from hourglass.workflow.schedules import Schedule
 
 SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
-"""The twin's address."""
+"""The address of the fake `Schedules` contract."""
 NO_EXECUTION = ExecutionId(bytes(WORD_BYTES))
 
 
@@ -22,17 +22,17 @@ class Times:
     """The earliest occurrence that was not started, skipped or missed; None: none is left."""
 
     def due(self, runs: int, now: int) -> NextOccurrence:
-        """The occurrence that can be started, if this many runs are left."""
+        """Return the occurrence that is due at `now`, given the number of remaining runs."""
         return due(self.schedule, self.next_at if runs else None, now)
 
 
 @dataclass(frozen=True, slots=True)
 class Beginning:
-    """An execution that was started for an event."""
+    """The record of the executions that an event schedule started for one event."""
 
     starter: Address
     execution: ExecutionId
-    """The latest for the event."""
+    """The latest execution for the event."""
     first_started_at: int
     replaced_by: frozenset[Address] = frozenset()
     """Aggregators that have used their one replacement for the event."""
@@ -47,14 +47,14 @@ class Events:
     """A zero topic matches any."""
     since: BlockNumber
     at_least: int = 0
-    """The first word of an event's data is not smaller."""
+    """The minimum value of the first 32-byte word of the event's data."""
     begun: Mapping[bytes, Beginning] = field(default_factory=dict)
-    """The payload identifies the event."""
+    """The events for which an execution has started, keyed by the execution payload."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeptSchedule:
-    """A schedule, with its account."""
+    """The stored state of one schedule, including its deposit and spending."""
 
     owner: Address
     creator: Address
@@ -68,4 +68,4 @@ class KeptSchedule:
     spent_wei: int = 0
     """The amount spent on that day."""
     last_execution: ExecutionId | None = None
-    """The newest execution, if executions must not overlap."""
+    """The latest execution, tracked only if executions must not overlap."""

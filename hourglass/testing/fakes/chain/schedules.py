@@ -1,4 +1,4 @@
-"""The twin of `Schedules`. It shares ledger, blocks and clock with the state machine, so reorgs affect both."""
+"""In-memory fake of the `Schedules` client. It shares the state machine's ledger, so reorgs affect both contracts."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -25,13 +25,13 @@ from hourglass.workflow.schedules import Overlap
 
 @dataclass(slots=True)
 class MemorySchedules(LoggedSchedules):
-    """A `schedules.port.Schedules`, through one endpoint."""
+    """Fake `Schedules` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake `Schedules` contract."""
         return SCHEDULES
 
     async def overview(self) -> tuple[Overview, ...]:
@@ -39,7 +39,7 @@ class MemorySchedules(LoggedSchedules):
         return await self.served(for_events=False)
 
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
-        """All schedules of this kind."""
+        """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
         seen = await self.chain.newest()
         return tuple(
             _overview(address, one, seen)
@@ -48,18 +48,18 @@ class MemorySchedules(LoggedSchedules):
         )
 
     async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
-        """The present state of these schedules."""
+        """Return the current state of the schedules at the given addresses."""
         return tuple(one for one in await self.served(for_events) if one.schedule in which)
 
     async def at_least(self, schedule: Address) -> int | None:
-        """See `EventSchedule.at_least`."""
+        """Return an event schedule's minimum for the first word of event data, or None for a timed schedule."""
         kind = (await self.chain.newest()).state.schedules[schedule].kind
         return kind.at_least if isinstance(kind, Events) else None
 
     async def simulated(
         self, sender: Address, schedule: Address, data: bytes
     ) -> StartOccurrence | NotStarted:
-        """The call to send, or why it would fail."""
+        """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
         price, kept = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
         if schedule not in kept:
@@ -100,7 +100,7 @@ def _overview(address: Address, one: KeptSchedule, seen: Mined) -> Overview:
 
 
 def _due(one: KeptSchedule, seen: Mined) -> int | None:
-    """The answer of `Schedules.due`."""
+    """Return the timestamp of the occurrence that is due, or None, as `Schedules.due` does."""
     if one.is_paused or not one.balance_wei or not isinstance(one.kind, Times):
         return None
     before = None if one.last_execution is None else seen.state.executions[one.last_execution]

@@ -1,4 +1,4 @@
-"""The rules of a TaskMailbox, for the twin. Pure: it follows the contract where order and refusals are visible."""
+"""Rules of the fake TaskMailbox, with the same check order and errors as the real contract. No I/O."""
 
 from dataclasses import replace
 from typing import NamedTuple
@@ -28,32 +28,34 @@ from hourglass.workflow.identifiers import (
 )
 
 MAILBOX = Address(b"\x7a" * ADDRESS_BYTES)
-"""The twin's address."""
+"""The address of the fake TaskMailbox."""
 
 
 class TaskTerms(NamedTuple):
-    """What is asked of whom."""
+    """The parameters of a new TaskMailbox task."""
 
     operator_set: OperatorSetId
     payload: bytes
     sla_s: int
-    """Seconds until its deadline."""
+    """Seconds from the task's creation until its deadline."""
     threshold: BasisPoints | None
-    """The share of the stake that must sign; None: any."""
+    """The share of stake that must sign. None accepts any valid certificate."""
 
 
 def created(
     state: ContractState, home: MachineSettings, block: Block, terms: TaskTerms
 ) -> tuple[ContractState, TaskHash]:
-    """The state with one more task, and its hash. Raises RevertedError unless a table stays fresh until the
-    deadline."""
+    """Create a task, and return the new state and the task hash.
+
+    Raises RevertedError if the payload is empty, or if no operator table stays fresh until the deadline.
+    """
     operator_set, payload, sla_s, threshold = terms
     if not payload:
         raise refusal("PayloadIsEmpty")
     table = newest_table(state, operator_set, 0)
     if table.max_staleness_s and block.timestamp + sla_s > table.reference_timestamp + table.max_staleness_s:
         raise refusal("CertificateStale")
-    # Any hash that covers the same fields as EigenLayer's will do: nobody recomputes it.
+    # The hash only has to be unique. It need not match EigenLayer's, because nothing recomputes it.
     number = len(state.tasks).to_bytes(8, "big")
     task_hash = TaskHash(
         keccak(b"task" + number + home.chain_id.to_bytes(8, "big") + operator_set.key + payload)

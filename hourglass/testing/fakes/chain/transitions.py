@@ -1,6 +1,6 @@
-"""Transitions of the state machine: phases start, fail, fall back, and release dependent phases. Pure.
+"""State transitions of the fake state machine: starting phases, failure policies and fallbacks. No I/O.
 
-It follows `WorkflowStateMachine` where the order is visible: which event comes next.
+Events are emitted in the same order as by `WorkflowStateMachine`.
 """
 
 from collections.abc import Mapping
@@ -41,7 +41,7 @@ from hourglass.workflow.trigger_rules import decided
 
 @dataclass(slots=True)
 class Progress:
-    """The changes of a call so far, on a copy of the state."""
+    """The state changes and events that a call has produced so far, kept on a copy of the contract state."""
 
     home: MachineSettings
     state: ContractState
@@ -49,7 +49,7 @@ class Progress:
     """The block in which the call is performed, or at whose end it is simulated."""
     sender: Address
     gas: int = GAS_CAP
-    """The transaction's gas limit. Only deliveries read it."""
+    """The transaction's gas limit, which only the fake `Deliveries` contract checks."""
     code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
     """The consumer contracts by address."""
     gas_price_wei: int = 0
@@ -68,14 +68,14 @@ class Progress:
     # ── Look-ups ──────────────────────────────────────────────────────────────────────────────────────
 
     def execution(self, which: ExecutionId) -> ExecutionState:
-        """Raises RevertedError for an unknown id."""
+        """Return an execution's state. Raises RevertedError if the ID is unknown."""
         execution = self.state.executions.get(which)
         if execution is None:
             raise refusal("UnknownExecution", which)
         return execution
 
     def known(self, which: ExecutionId, index: PhaseIndex) -> tuple[ExecutionState, RegisteredWorkflow]:
-        """An execution with this phase, and its workflow. Raises RevertedError."""
+        """Return an execution and its workflow. Raises RevertedError if the execution or the phase is unknown."""
         execution = self.execution(which)
         workflow = self.state.workflows[execution.workflow_id]
         if not 0 <= index < len(workflow.definition.phases):
@@ -121,8 +121,10 @@ class Progress:
         )
 
     def decision(self, which: ExecutionId, index: PhaseIndex) -> bool | None:
-        """Whether the results before the phase meet its condition; None: it has no condition, or they do not decide
-        it."""
+        """Evaluate a phase's condition on its dependencies' results.
+
+        Returns None if the phase has no condition, or if the results alone do not decide the condition.
+        """
         execution, workflow = self.known(which, index)
         phase = workflow.definition.phases[index]
         if not phase.trigger_condition:
@@ -147,7 +149,7 @@ class Progress:
             self.give_up(which, index)
 
     def give_up(self, which: ExecutionId, index: PhaseIndex) -> None:
-        """Apply the failure policy of a phase that has failed for good."""
+        """Apply the failure policy of a phase that has failed permanently."""
         _, workflow = self.known(which, index)
         options = workflow.definition.phases[index].options
         match options.on_failure:
@@ -171,7 +173,7 @@ class Progress:
             self.emit(WorkflowCompleted(which))
 
     def _deadline(self, which: ExecutionId, timeout_s: int) -> ChainTime:
-        """The deadline of an attempt that starts now: never after the execution's own."""
+        """Return the deadline of an attempt that starts now, capped at the execution's deadline."""
         overall = self.state.spans[which].deadline
         deadline = ChainTime(self.now + timeout_s)
         return deadline if overall is None else min(deadline, overall)
