@@ -156,7 +156,7 @@ def _each_once(abi: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Remove duplicate ABI entries, such as an error that two contracts declare, and preserve the order."""
     seen: dict[str, dict[str, Any]] = {}
     for entry in abi:
-        types = [_type(one) for one in entry.get("inputs", ())]
+        types = [_type(parameter) for parameter in entry.get("inputs", ())]
         seen.setdefault(f"{entry['type']} {entry.get('name', '')}({','.join(types)})", entry)
     return list(seen.values())
 

@@ -140,14 +140,14 @@ class MemoryHub:
         if stream in self.streams:
             now = asyncio.get_running_loop().time()
             self.streams[stream].messages.append(_Stored(subject, data, traceparent, now))
-            for one in self._waiting:
-                if one.stream == stream and matches_any(one.subjects, subject):
-                    one.woken.set()
+            for waiter in self._waiting:
+                if waiter.stream == stream and matches_any(waiter.subjects, subject):
+                    waiter.woken.set()
 
     def notify(self) -> None:
         """Wake every consumer that waits."""
-        for one in self._waiting:
-            one.woken.set()
+        for waiter in self._waiting:
+            waiter.woken.set()
 
     async def changed(self, stream: str, subjects: tuple[str, ...], timeout_s: float | None) -> None:
         """Wait for a message on these subjects, another relevant change, or the timeout."""
@@ -218,10 +218,10 @@ class MemoryBus:
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
         """Yield the stream's stored messages on the given subjects, oldest first."""
         await self._until(self._is_linked)
-        kept = self.hub.streams.get(stream)
-        for one in () if kept is None else tuple(kept.messages):
-            if matches_any(subjects, one.subject):
-                yield StoredMessage(one.subject, one.data, one.at)
+        stored_stream = self.hub.streams.get(stream)
+        for message in () if stored_stream is None else tuple(stored_stream.messages):
+            if matches_any(subjects, message.subject):
+                yield StoredMessage(message.subject, message.data, message.at)
 
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
         """Return the state of a node's durable consumer, or None if the consumer does not exist."""
@@ -234,8 +234,8 @@ class MemoryBus:
     async def remembers_since(self, stream: str) -> float | None:
         """Return the stream's creation time. The fake never evicts messages, so its history is complete from then on."""
         await self._until(self._is_linked)
-        kept = self.hub.streams.get(stream)
-        return None if kept is None else kept.since
+        stored_stream = self.hub.streams.get(stream)
+        return None if stored_stream is None else stored_stream.since
 
     def _store(self, stream: _Stream, subject: str, data: bytes, traceparent: str | None) -> None:
         hub, faults = self.hub, self.hub.faults
@@ -259,14 +259,16 @@ class MemoryBus:
         only: Subjects = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[MemoryDelivery]]:
         """Subscribe a durable consumer to the given subjects, and yield an iterator of deliveries."""
-        me = object()
+        subscription = object()
         try:
             # Closed explicitly: the garbage collector would close it at a time that no seed reproduces.
-            async with aclosing(self._deliveries(stream, durable, subjects, notes, only, me)) as deliveries:
+            async with aclosing(
+                self._deliveries(stream, durable, subjects, notes, only, subscription)
+            ) as deliveries:
                 yield deliveries
         finally:
             if (found := self.hub.durable(stream, durable)) is not None:
-                found.listeners.discard(me)
+                found.listeners.discard(subscription)
 
     async def listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
@@ -287,7 +289,7 @@ class MemoryBus:
         subjects: tuple[str, ...],
         notes: Notes,
         only: Subjects,
-        me: object,
+        subscription: object,
     ) -> AsyncGenerator[MemoryDelivery, None]:
         loop = asyncio.get_running_loop()
         arriving: list[tuple[float, int, MemoryDelivery]] = []
@@ -298,49 +300,58 @@ class MemoryBus:
             else:
                 connected_at = loop.time() if connected_at is None else connected_at
                 self._make_streams()
-                kept = self.hub.streams[stream]
-                consumer = kept.durables.setdefault(durable, _Durable(subjects, loop.time()))
-                waiting = len(kept.messages) - consumer.next
+                stored_stream = self.hub.streams[stream]
+                consumer = stored_stream.durables.setdefault(durable, _Durable(subjects, loop.time()))
+                waiting = len(stored_stream.messages) - consumer.next
                 consumer.subjects, consumer.notes = only(waiting) or subjects, notes
-                consumer.listeners.add(me)
+                consumer.listeners.add(subscription)
                 while len(arriving) < BATCH and (
-                    delivery := self._next(kept, durable, consumer, connected_at)
+                    delivery := self._next(stored_stream, durable, consumer, connected_at)
                 ):
                     due = loop.time() + self.hub.random.uniform(*self.link.delay_s)
                     arriving.append((due, len(arriving), delivery))
-                arriving.sort(key=lambda one: one[0])
+                arriving.sort(key=lambda arrival: arrival[0])
                 if arriving and arriving[0][0] <= loop.time():
                     yield arriving.pop(0)[2]
                     continue
-            due = min((one[0] for one in arriving), default=float("inf"))
+            due = min((arrival[0] for arrival in arriving), default=float("inf"))
             await self._wait(stream, durable, subjects, due)
 
     def _next(
         self, stream: _Stream, durable: str, consumer: _Durable, connected_at: float
     ) -> MemoryDelivery | None:
         now = asyncio.get_running_loop().time()
-        place = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
-        while place is None and consumer.next < len(stream.messages):
+        position = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
+        while position is None and consumer.next < len(stream.messages):
             candidate, consumer.next = consumer.next, consumer.next + 1
             if matches_any(consumer.subjects, stream.messages[candidate].subject):
-                place = candidate
-        if place is None:
+                position = candidate
+        if position is None:
             return None
-        consumer.unacknowledged[place] = now + ACK_WAIT_S
+        consumer.unacknowledged[position] = now + ACK_WAIT_S
         consumer.last = now
-        message = stream.messages[place]
-        again = durable in message.tried
+        message = stream.messages[position]
+        is_redelivery = durable in message.tried
         message.tried.add(durable)
         age_s = max(0.0, connected_at - message.at)
         return MemoryDelivery(
-            message.subject, message.data, again, message.traceparent, consumer, place, self.link, age_s
+            message.subject,
+            message.data,
+            is_redelivery,
+            message.traceparent,
+            consumer,
+            position,
+            self.link,
+            age_s,
         )
 
     async def _wait(self, stream: str, durable: str, subjects: tuple[str, ...], due: float) -> None:
         """Wait for a new message, a delayed delivery or a redelivery."""
-        known = self.hub.durable(stream, durable)
-        again = min(known.unacknowledged.values(), default=float("inf")) if known is not None else due
-        at = min(due, again)
+        consumer = self.hub.durable(stream, durable)
+        redelivery_at = (
+            min(consumer.unacknowledged.values(), default=float("inf")) if consumer is not None else due
+        )
+        at = min(due, redelivery_at)
         timeout_s = None if at == float("inf") else max(0.0, at - asyncio.get_running_loop().time())
         if not self.link.hears or not self.hub.up:
             # Links are repaired without a notification, so poll.
@@ -350,10 +361,10 @@ class MemoryBus:
     def _is_linked(self) -> bool:
         return self.hub.up and self.link.sends and self.link.hears
 
-    async def _until(self, holds: Callable[[], bool]) -> None:
+    async def _until(self, predicate: Callable[[], bool]) -> None:
         try:
             async with asyncio.timeout(self.publish_timeout_s):
-                while not holds():
+                while not predicate():
                     await asyncio.sleep(RECONNECT_S)
         except TimeoutError as error:
             if self.hub.up and self.hub.full:

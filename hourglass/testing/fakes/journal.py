@@ -96,8 +96,8 @@ class MemoryJournal:
         past: Iterable[PastAttempt] = (),
     ) -> None:
         """Import another journal's records. Existing entries take precedence."""
-        for one in entries:
-            self.record_attestation(one.digest, one.attestation)
+        for entry in entries:
+            self.record_attestation(entry.digest, entry.attestation)
         for observation in observations:
             self.record_observation(observation)
         self._past = self._past.union(past)

@@ -150,10 +150,10 @@ class Performance(Progress):
 
     def _perform_as(self, sender: Address, call: Call) -> None:
         """Execute an internal call to the state machine with the given sender."""
-        own = Performance(self.home, self.state, self.block, sender, contracts=self.contracts)
-        own.perform(call)
-        self.state = own.state
-        self.events += own.events
+        inner_call = Performance(self.home, self.state, self.block, sender, contracts=self.contracts)
+        inner_call.perform(call)
+        self.state = inner_call.state
+        self.events += inner_call.events
 
     def _each(self, calls: Sequence[Call]) -> None:
         for index, call in enumerate(calls):
@@ -204,7 +204,7 @@ class Performance(Progress):
         workflow = self._workflow(call.workflow_id)
         if self.sender != workflow.creator:
             raise refusal("NotTheCreator", workflow.creator, self.sender)
-        if any(one.workflow_id == call.workflow_id for one in self.state.executions.values()):
+        if any(execution.workflow_id == call.workflow_id for execution in self.state.executions.values()):
             raise refusal("WorkflowHasRun")
         count = len(workflow.definition.phases)
         if any(index >= count for index in call.phases):
@@ -234,12 +234,12 @@ class Performance(Progress):
         for index in startable(self.state.executions[started], workflow.definition):
             self.start(started, index)
 
-    def _cancel(self, which: ExecutionId) -> None:
-        execution = self.execution(which)
+    def _cancel(self, execution_id: ExecutionId) -> None:
+        execution = self.execution(execution_id)
         _require_running(execution)
         if self.sender != execution.initiator:
             raise refusal("NotTheInitiator", execution.initiator, self.sender)
-        self.emit(WorkflowCancelled(which, self.sender))
+        self.emit(WorkflowCancelled(execution_id, self.sender))
 
     def _set_paused(self, paused: bool) -> None:
         if self.sender not in self.state.pausers:
@@ -336,35 +336,38 @@ class Performance(Progress):
             )
         )
 
-    def _time_out(self, which: ExecutionId, index: PhaseIndex) -> None:
-        execution, workflow = self.known(which, index)
+    def _time_out(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+        execution, workflow = self.known(execution_id, index)
         started = self._opened(execution, index, OPEN)
         if self.now <= started.deadline:
             raise refusal("DeadlineNotPassed", started.deadline, self.now)
         phase = workflow.definition.phases[index]
-        overall, is_met = self.state.spans[which].deadline, self.decision(which, index) is True
-        then = after_deadline(phase, execution.phase(index), self.now, overall, is_met)
-        if then is AfterDeadline.SKIP:
-            self.emit(PhaseSkipped(which, index, started.attempt))
+        execution_deadline, is_met = (
+            self.state.spans[execution_id].deadline,
+            self.decision(execution_id, index) is True,
+        )
+        action = after_deadline(phase, execution.phase(index), self.now, execution_deadline, is_met)
+        if action is AfterDeadline.SKIP:
+            self.emit(PhaseSkipped(execution_id, index, started.attempt))
         else:
-            self.emit(PhaseTimedOut(which, index, started.attempt, started.deadline))
-        match then:
+            self.emit(PhaseTimedOut(execution_id, index, started.attempt, started.deadline))
+        match action:
             case AfterDeadline.END_EXECUTION:
-                self.emit(WorkflowFailed(which, index))
+                self.emit(WorkflowFailed(execution_id, index))
             case AfterDeadline.RETRY:
-                self.start_or_end(which, index)
+                self.start_or_end(execution_id, index)
             case AfterDeadline.FAIL:
-                self.give_up(which, index)
+                self.give_up(execution_id, index)
             case AfterDeadline.SKIP:
                 pass
-        self.advance(which)
+        self.advance(execution_id)
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _workflow(self, which: WorkflowId) -> RegisteredWorkflow:
-        workflow = self.state.workflows.get(which)
+    def _workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
+        workflow = self.state.workflows.get(workflow_id)
         if workflow is None:
-            raise refusal("UnknownWorkflow", which)
+            raise refusal("UnknownWorkflow", workflow_id)
         return workflow
 
     def _require_unpaused(self) -> None:
@@ -380,9 +383,9 @@ class Performance(Progress):
         _require_running(execution)
         return phase.started
 
-    def _slot(self, which: ExecutionId, index: PhaseIndex, attempt: Attempt) -> ObservationSlot:
+    def _slot(self, execution_id: ExecutionId, index: PhaseIndex, attempt: Attempt) -> ObservationSlot:
         return ObservationSlot(
-            self.home.chain_id, self.home.state_machine, which, index, attempt, WHOLE_PHASE
+            self.home.chain_id, self.home.state_machine, execution_id, index, attempt, WHOLE_PHASE
         )
 
     def _holds(
@@ -418,10 +421,10 @@ def contract_accepts(contract: MemoryContract | None, digest: Digest, signature:
     """Call `isValidSignature` (ERC-1271) as `TriggerConditions` does. Gas is not modelled."""
     request = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (digest, signature))
     try:
-        answer = b"" if contract is None else contract.call(request)
+        return_data = b"" if contract is None else contract.call(request)
     except ContractError:
         return False
-    return answer[:WORD_BYTES] == ERC1271_SELECTOR.ljust(WORD_BYTES, b"\0")
+    return return_data[:WORD_BYTES] == ERC1271_SELECTOR.ljust(WORD_BYTES, b"\0")
 
 
 def played_approval(digest: Digest, signer: Address) -> bytes:

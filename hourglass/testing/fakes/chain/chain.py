@@ -109,7 +109,7 @@ class MemoryChain:
     async def block(self, number: BlockNumber) -> Block | None:
         """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")
-        return next((one.header for one in self._visible(number, number)), None)
+        return next((block.header for block in self._visible(number, number)), None)
 
     async def finalized(self) -> BlockNumber:
         """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
@@ -131,7 +131,9 @@ class MemoryChain:
     ) -> tuple[LoggedEvent, ...]:
         """Return one execution's events in an inclusive block range."""
         events = await self.events(first, last)
-        return tuple(one for one in events if getattr(one.event, "execution_id", None) == execution_id)
+        return tuple(
+            logged for logged in events if getattr(logged.event, "execution_id", None) == execution_id
+        )
 
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
@@ -163,14 +165,14 @@ class MemoryChain:
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
         """Return an execution's state, or None if the ID is unknown."""
         await self.before("execution")
-        seen = self._seen
-        found = seen.state.executions.get(execution_id)
+        mined_block = self._seen
+        found = mined_block.state.executions.get(execution_id)
         if found is None:
             return None
-        span = seen.state.spans[execution_id]
-        phases = len(seen.state.workflows[found.workflow_id].definition.phases)
+        span = mined_block.state.spans[execution_id]
+        phases = len(mined_block.state.workflows[found.workflow_id].definition.phases)
         return ExecutionView(
-            as_of=seen.header.timestamp,
+            as_of=mined_block.header.timestamp,
             execution_id=execution_id,
             workflow_id=found.workflow_id,
             initiator=found.initiator,
@@ -185,14 +187,14 @@ class MemoryChain:
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """Return a phase's state, or None if the execution or the phase is unknown."""
         await self.before("phase")
-        seen = self._seen
-        execution = seen.state.executions.get(execution_id)
+        mined_block = self._seen
+        execution = mined_block.state.executions.get(execution_id)
         if execution is None:
             return None
-        workflow = seen.state.workflows[execution.workflow_id]
+        workflow = mined_block.state.workflows[execution.workflow_id]
         if not 0 <= phase_index < len(workflow.definition.phases):
             return None
-        return _view(seen, execution, workflow, phase_index)
+        return _view(mined_block, execution, workflow, phase_index)
 
     async def phases_after(
         self,
@@ -216,9 +218,12 @@ class MemoryChain:
         workflow = after.state.workflows[execution.workflow_id]
         if any(index >= len(workflow.definition.phases) for index in (*before, *indices)):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        seen = self._seen
+        mined_block = self._seen
         return (
-            *(_view(seen, seen.state.executions[execution_id], workflow, index) for index in before),
+            *(
+                _view(mined_block, mined_block.state.executions[execution_id], workflow, index)
+                for index in before
+            ),
             *(_view(after, execution, workflow, index) for index in indices),
         )
 
@@ -357,11 +362,14 @@ class MemoryChain:
         await self.before("batch")
         if not self.ledger.takes_batches:
             return None
-        wanted = Batch(tuple(calls), (GAS_USED,) * len(calls), GAS_USED)
+        candidate = Batch(tuple(calls), (GAS_USED,) * len(calls), GAS_USED)
         after_pool = any(call.is_contested for call in calls)
-        refused = {one.index for one in self.ledger.simulate(wanted, sender, self._seen, after_pool)}
-        taken = tuple(call for index, call in enumerate(calls) if index not in refused)
-        return Batch(taken, (GAS_USED,) * len(taken), GAS_USED) if len(taken) > 1 else None
+        reverted_indices = {
+            reverted_call.index
+            for reverted_call in self.ledger.simulate(candidate, sender, self._seen, after_pool)
+        }
+        accepted = tuple(call for index, call in enumerate(calls) if index not in reverted_indices)
+        return Batch(accepted, (GAS_USED,) * len(accepted), GAS_USED) if len(accepted) > 1 else None
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Submit a transaction to the mempool and return its hash."""
@@ -380,7 +388,10 @@ class MemoryChain:
         block = None if found is None else self.ledger.mined(found.block)
         sent = () if block is None else block.transactions
         machine = load_contract("WorkflowStateMachine")
-        return next((calldata(machine, one.call) for one in sent if one.tx_hash == tx_hash), None)
+        return next(
+            (calldata(machine, transaction.call) for transaction in sent if transaction.tx_hash == tx_hash),
+            None,
+        )
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
@@ -410,38 +421,38 @@ class MemoryChain:
 
 
 def _view(
-    seen: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
+    mined_block: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
 ) -> PhaseView:
     """Build the result of the contract's `getPhase`. Fields that are not set yet are zero."""
     definition, phase = workflow.definition.phases[index], execution.phase(index)
     started, completed = phase.started, phase.completed
-    opening = seen.state.openings.get(
+    opening = mined_block.state.openings.get(
         (execution.execution_id, index), AttemptStart(ChainTime(0), BlockNumber(0))
     )
     attempt = started.attempt if started else 0
     if phase.status is PhaseStatus.FAILED or (phase.status is PhaseStatus.SKIPPED and started is None):
         attempt += 1
-    hash_only = index in seen.state.hash_only.get(workflow.workflow_id, ())
+    hash_only = index in mined_block.state.hash_only.get(workflow.workflow_id, ())
     stored = completed is not None and len(completed.result) <= (
         WORD_BYTES if hash_only else MAX_STORED_RESULT_BYTES
     )
     return PhaseView(
-        as_of=seen.header.timestamp,
+        as_of=mined_block.header.timestamp,
         execution_status=execution.status,
         workflow_id=execution.workflow_id,
         definition_hash=workflow.definition_hash,
         phase_type=definition.phase_type,
-        status=status_at(phase, seen.header.timestamp),
+        status=status_at(phase, mined_block.header.timestamp),
         attempt=Attempt(attempt),
         operator_set=workflow.operator_set(index),
         consensus_threshold=definition.consensus_threshold,
         reference_timestamp=started.reference_timestamp if started else ReferenceTimestamp(0),
         started_at=opening.at,
         deadline=started.deadline if started else ChainTime(0),
-        block=seen.header.number,
+        block=mined_block.header.number,
         started_block=opening.block,
         inputs_hash=started.inputs_hash if started else InputsHash(bytes(WORD_BYTES)),
         result=completed.result if completed and stored else b"",
         result_hash=keccak(completed.result) if completed else bytes(WORD_BYTES),
-        aggregators=seen.state.aggregators,
+        aggregators=mined_block.state.aggregators,
     )

@@ -36,13 +36,13 @@ class CoverCall:
             return
         self._keep(balance_wei=self._own.balance_wei + call.value_wei)
         match load_contract("ExecutionCover").called(call.data):
-            case "offerFor", (workflow_id, payload_hash, most, premium_bps):
+            case "offerFor", (workflow_id, payload_hash, max_wei, premium_bps):
                 workflow = self.progress.state.workflows.get(workflow_id)
                 if workflow is None:
                     raise refusal("UnknownWorkflow", workflow_id)
                 if not workflow.definition.execution_timeout_s:
                     raise refusal("NoDeadline", workflow_id)
-                terms = self.progress.sender, WorkflowId(workflow_id), payload_hash, most, premium_bps
+                terms = self.progress.sender, WorkflowId(workflow_id), payload_hash, max_wei, premium_bps
                 self._keep(offers=(*self._own.offers, Offer(*terms, free_wei=call.value_wei)))
             case "renew", (number,):
                 self._offered(number, rests=False)
@@ -96,7 +96,7 @@ class CoverCall:
         )
         self.perform(account, ExecuteWorkflow(offer.workflow_id, payload))
         started = next(
-            one for one in reversed(self.progress.events) if isinstance(one, WorkflowExecutionStarted)
+            event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
         )
         cover = Cover(buyer, number, amount)
         self._keep(covers={**self._own.covers, started.execution_id: cover})

@@ -92,16 +92,16 @@ class MemoryDeliveries:
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Simulate a delivery, and return either the call to send or the reason why the call would revert."""
-        seen = await self.chain.newest()
+        head_block = await self.chain.newest()
         data = load_contract("Deliveries").call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         )
         call = DeliverResult(DELIVERIES, data)
         try:
-            self.chain.ledger.simulate(call, sender, seen, after_pool)
+            self.chain.ledger.simulate(call, sender, head_block, after_pool)
         except DeliveriesReverted as error:
             return refusal_of(error.data)
-        workflow = seen.state.executions[arguments.execution_id].workflow_id
-        consumer = seen.state.consumers[workflow, arguments.phase_index]
+        workflow = head_block.state.executions[arguments.execution_id].workflow_id
+        consumer = head_block.state.consumers[workflow, arguments.phase_index]
         assert consumer is not None
         return DeliverResult(DELIVERIES, data, min_gas=READING_GAS + gas_needed(consumer))

@@ -65,13 +65,13 @@ def _set_consumer(progress: Progress, workflow_id: WorkflowId, phase: PhaseIndex
         raise DeliveriesReverted("Deliveries", "NotTheCreator", str(workflow.creator), str(progress.sender))
     if not 1 <= consumer.gas_limit <= MAX_GAS_LIMIT:
         raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_GAS_LIMIT, consumer.gas_limit)
-    known = None if consumer.account == ZERO_ADDRESS else consumer
-    place, named_at = (workflow_id, phase), state.named_at
-    before = state.consumers.get(place)
-    if (known and known.account) != (before and before.account):
-        named_at = {**named_at, place: progress.now}
-    progress.state = replace(state, consumers={**state.consumers, place: known}, named_at=named_at)
-    progress.events.append(ConsumerSet(workflow_id, phase, known))
+    new_consumer = None if consumer.account == ZERO_ADDRESS else consumer
+    phase_key, named_at = (workflow_id, phase), state.named_at
+    before = state.consumers.get(phase_key)
+    if (new_consumer and new_consumer.account) != (before and before.account):
+        named_at = {**named_at, phase_key: progress.now}
+    progress.state = replace(state, consumers={**state.consumers, phase_key: new_consumer}, named_at=named_at)
+    progress.events.append(ConsumerSet(workflow_id, phase, new_consumer))
 
 
 def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
@@ -79,8 +79,8 @@ def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
     consumer = state.consumers.get((certified.workflow_id, arguments.phase_index))
     if consumer is None:
         raise DeliveriesReverted("Deliveries", "NoConsumer", certified.workflow_id, arguments.phase_index)
-    which = certified.workflow_id, arguments.phase_index, arguments.number
-    if which in state.delivered:
+    delivery_key = certified.workflow_id, arguments.phase_index, arguments.number
+    if delivery_key in state.delivered:
         raise DeliveriesReverted(
             "Deliveries", "AlreadyDelivered", arguments.execution_id, arguments.phase_index
         )
@@ -100,7 +100,7 @@ def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
         reason = error.data[:MAX_REASON_BYTES]
         raise DeliveriesReverted("Deliveries", "ConsumerFailed", str(consumer.account), reason) from error
     acted = {**state.acted, consumer.account: (*before, certified)}
-    progress.state = replace(state, delivered=state.delivered | {which}, acted=acted)
+    progress.state = replace(state, delivered=state.delivered | {delivery_key}, acted=acted)
     progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
 
 
@@ -113,7 +113,8 @@ def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], na
         raise DeliveriesReverted("Deliveries", "StartedTooEarly", named_at, certified.started_at)
     workflow = creator, certified.workflow_name
     latest = max(
-        (one.execution_number for one in before if (one.creator, one.workflow_name) == workflow), default=0
+        (result.execution_number for result in before if (result.creator, result.workflow_name) == workflow),
+        default=0,
     )
     if number < latest:
         raise DeliveriesReverted("Deliveries", "OldResult", latest, number)
@@ -121,14 +122,14 @@ def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], na
 
 def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResult:
     """Verify the delivery arguments against the state machine and build the result. Raises DeliveriesReverted."""
-    machine, which, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
-    state, home = progress.state, progress.home
-    execution = state.executions.get(which)
+    machine, claimed_id, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
+    state, settings = progress.state, progress.home
+    execution = state.executions.get(claimed_id)
     if execution is None:
-        raise DeliveriesReverted(machine, "UnknownExecution", which)
+        raise DeliveriesReverted(machine, "UnknownExecution", claimed_id)
     workflow = state.workflows[execution.workflow_id]
     if index >= len(workflow.definition.phases):
-        raise DeliveriesReverted(machine, "UnknownPhase", which, index)
+        raise DeliveriesReverted(machine, "UnknownPhase", claimed_id, index)
     phase = execution.phase(index)
     status = status_at(phase, progress.now)
     if status is not PhaseStatus.COMPLETED or phase.completed is None:
@@ -136,27 +137,27 @@ def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResu
     expected, actual = keccak(phase.completed.result), keccak(arguments.result)
     if expected != actual:
         raise DeliveriesReverted("Deliveries", "OtherResult", expected, actual)
-    numbered = execution_id(
-        home.chain_id,
-        home.state_machine,
+    derived_id = execution_id(
+        settings.chain_id,
+        settings.state_machine,
         execution.workflow_id,
         arguments.number,
         execution.initiator,
         execution.payload,
     )
-    if numbered != which:
-        raise DeliveriesReverted("Deliveries", "OtherNumber", which, arguments.number)
+    if derived_id != claimed_id:
+        raise DeliveriesReverted("Deliveries", "OtherNumber", claimed_id, arguments.number)
     return ReportedResult(
-        which,
+        claimed_id,
         arguments.number,
         execution.workflow_id,
         workflow.creator,
         workflow.definition.name,
         workflow.version,
         execution.initiator,
-        state.spans[which].started_at,
+        state.spans[claimed_id].started_at,
         index,
-        state.openings[which, index].at,
+        state.openings[claimed_id, index].at,
         execution.payload,
         arguments.result,
     )

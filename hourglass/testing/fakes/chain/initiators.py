@@ -25,10 +25,10 @@ class MemoryInitiators:
 
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the event's latest starter or the zero address; None if the account is not an event schedule."""
-        kept = (await self.chain.newest()).state.schedules.get(schedule)
-        if kept is None or not isinstance(kept.kind, Events):
+        record = (await self.chain.newest()).state.schedules.get(schedule)
+        if record is None or not isinstance(record.kind, Events):
             return None
-        start = kept.kind.begun.get(payload_of(event))
+        start = record.kind.begun.get(payload_of(event))
         return ZERO_ADDRESS if start is None else start.starter
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:

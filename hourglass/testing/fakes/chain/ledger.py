@@ -153,7 +153,7 @@ class Ledger:
     def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting mempool transactions up to the first nonce gap."""
         nonce = self.newest.nonces.get(address, 0)
-        waiting = {one.plan.nonce for one in self._pool if one.sender == address}
+        waiting = {transaction.plan.nonce for transaction in self._pool if transaction.sender == address}
         while nonce in waiting:
             nonce += 1
         return nonce
@@ -196,35 +196,37 @@ class Ledger:
             raise ValueError("a block's timestamp must be later than its parent's")
         parent = self.newest
         number, time = BlockNumber(parent.header.number + 1), ChainTime(parent.header.timestamp + after_s)
-        taken = self._ready()
-        parts = parent.header.hash + b"".join(one.tx_hash for one in taken)
+        included = self._ready()
+        parts = parent.header.hash + b"".join(transaction.tx_hash for transaction in included)
         header = Block(number, self._hash(parts, time), parent.header.hash, time)
         state, nonces = parent.state, dict(parent.nonces)
         events: list[LoggedEvent] = []
         deliveries: list[LoggedDeliveryEvent] = []
         logs: list[ChainLog] = []
         receipts: list[Receipt] = []
-        for one in taken:
-            self._pool.remove(one)
-            nonces[one.sender] = one.plan.nonce + 1
-            performance, succeeded = self._perform(one, header, state)
-            state, place = performance.state, (header.number, header.hash)
-            own: list[LoggedEvent] = []
-            for index, event in enumerate(performance.events, len(events) + len(deliveries) + len(logs)):
+        for transaction in included:
+            self._pool.remove(transaction)
+            nonces[transaction.sender] = transaction.plan.nonce + 1
+            executor, succeeded = self._perform(transaction, header, state)
+            state, block_ref = executor.state, (header.number, header.hash)
+            machine_events: list[LoggedEvent] = []
+            for index, event in enumerate(executor.events, len(events) + len(deliveries) + len(logs)):
                 if isinstance(event, ConsumerSet | Delivered):
-                    deliveries.append(LoggedDeliveryEvent(*place, index, one.tx_hash, event))
+                    deliveries.append(LoggedDeliveryEvent(*block_ref, index, transaction.tx_hash, event))
                 elif isinstance(event, ChainLog):
-                    logs.append(replace(event, tx_hash=one.tx_hash, log_index=index))
+                    logs.append(replace(event, tx_hash=transaction.tx_hash, log_index=index))
                 else:
-                    own.append(LoggedEvent(*place, index, one.tx_hash, event))
-            events += own
-            logs += self._emitted(one, header)
-            cost, reverted = (GAS_USED, self._price_of(one.plan)), tuple(performance.reverted)
-            receipt = Receipt(one.tx_hash, number, succeeded, *cost, tuple(own), reverted=reverted)
+                    machine_events.append(LoggedEvent(*block_ref, index, transaction.tx_hash, event))
+            events += machine_events
+            logs += self._emitted(transaction, header)
+            cost, reverted = (GAS_USED, self._price_of(transaction.plan)), tuple(executor.reverted)
+            receipt = Receipt(
+                transaction.tx_hash, number, succeeded, *cost, tuple(machine_events), reverted=reverted
+            )
             receipts.append(receipt)
-            self._receipts[one.tx_hash] = receipt
+            self._receipts[transaction.tx_hash] = receipt
         mined = Mined(
-            header, state, nonces, taken, tuple(events), tuple(receipts), tuple(logs), tuple(deliveries)
+            header, state, nonces, included, tuple(events), tuple(receipts), tuple(logs), tuple(deliveries)
         )
         self._blocks.append(mined)
         return header
@@ -242,7 +244,7 @@ class Ledger:
         call itself would revert.
         """
         state = self._pending() if after_pool and at is self.newest else at.state
-        performance = Performance(
+        executor = Performance(
             self.home,
             state,
             at.header,
@@ -251,24 +253,26 @@ class Ledger:
             gas_price_wei=gas_price_wei,
             contracts=self.contracts,
         )
-        performance.perform(call)
-        return tuple(performance.reverted)
+        executor.perform(call)
+        return tuple(executor.reverted)
 
-    def after(self, which: ExecutionId, certified: Sequence[PhaseCertificate], at: Mined) -> Mined:
+    def after(self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: Mined) -> Mined:
         """Return block `at` as if the certified results had been submitted in it. Results that would revert are
         skipped.
         """
         state = at.state
-        for one in certified:
+        for submission in certified:
             with suppress(RevertedError, ValueError, LookupError):
-                workflow = state.workflows[state.executions[which].workflow_id]
-                table = state.table(workflow.operator_set(one.phase_index), one.claim.reference_timestamp)
+                workflow = state.workflows[state.executions[execution_id].workflow_id]
+                table = state.table(
+                    workflow.operator_set(submission.phase_index), submission.claim.reference_timestamp
+                )
                 if table is None:
                     continue
-                certificate = decode_certificate(table, one.certificate)
-                performance = Performance(self.home, state, at.header, self.home.admin, code=self.code)
-                performance.perform(SubmitPhaseResult(which, *one[:3], certificate))
-                state = performance.state
+                certificate = decode_certificate(table, submission.certificate)
+                executor = Performance(self.home, state, at.header, self.home.admin, code=self.code)
+                executor.perform(SubmitPhaseResult(execution_id, *submission[:3], certificate))
+                state = executor.state
         return replace(at, state=state)
 
     def publish_table(
@@ -283,8 +287,14 @@ class Ledger:
         Raises ValueError for an invalid table.
         """
         now = ReferenceTimestamp(self.head.timestamp + after_s)
-        on_bn254 = tuple(one for one in operators if isinstance(one, Operator) and any(one.weights))
-        on_ecdsa = tuple(one for one in operators if isinstance(one, EcdsaOperator) and any(one.weights))
+        on_bn254 = tuple(
+            operator for operator in operators if isinstance(operator, Operator) and any(operator.weights)
+        )
+        on_ecdsa = tuple(
+            operator
+            for operator in operators
+            if isinstance(operator, EcdsaOperator) and any(operator.weights)
+        )
         table: AnyTable
         if on_ecdsa:
             table = EcdsaOperatorTable(operator_set, now, max_staleness_s, on_ecdsa, ECDSA_DOMAIN_SEPARATOR)
@@ -330,10 +340,10 @@ class Ledger:
         del self._blocks[-depth:]
         self._forks += 1
         for block in removed:
-            for one in block.transactions:
-                del self._receipts[one.tx_hash]
+            for transaction in block.transactions:
+                del self._receipts[transaction.tx_hash]
                 if keep_transactions:
-                    self._pool.append(one)
+                    self._pool.append(transaction)
         for _ in range(depth + grow):
             self.mine()
 
@@ -343,49 +353,52 @@ class Ledger:
         """The executable transactions: each account's in the order of their nonces, without gaps."""
         nonces = dict(self.newest.nonces)
         ready: list[PooledTransaction] = []
-        for one in sorted(self._pool, key=lambda waiting: waiting.plan.nonce):
-            if one.plan.nonce == nonces.get(one.sender, 0):
-                nonces[one.sender] = one.plan.nonce + 1
-                ready.append(one)
+        for transaction in sorted(self._pool, key=lambda waiting: waiting.plan.nonce):
+            if transaction.plan.nonce == nonces.get(transaction.sender, 0):
+                nonces[transaction.sender] = transaction.plan.nonce + 1
+                ready.append(transaction)
         return tuple(ready)
 
     def _pending(self) -> ContractState:
         """Return the contract state after applying the executable mempool transactions."""
         state = self.newest.state
-        for one in self._ready():
-            performance, _ = self._perform(one, self.head, state)
-            state = performance.state
+        for transaction in self._ready():
+            executor, _ = self._perform(transaction, self.head, state)
+            state = executor.state
         return state
 
     def _perform(
-        self, one: PooledTransaction, header: Block, state: ContractState
+        self, transaction: PooledTransaction, header: Block, state: ContractState
     ) -> tuple[Performance, bool]:
         """Execute a transaction, and return its changes and whether it succeeded."""
-        begun = partial(
+        new_executor = partial(
             Performance,
             self.home,
             state,
             header,
-            one.sender,
-            gas=one.plan.gas_limit,
+            transaction.sender,
+            gas=transaction.plan.gas_limit,
             code=self.code,
             contracts=self.contracts,
-            gas_price_wei=self._refunded_price(one.plan),
+            gas_price_wei=self._refunded_price(transaction.plan),
         )
-        performance = begun()
+        executor = new_executor()
         try:
-            performance.perform(one.call)
+            executor.perform(transaction.call)
         except RevertedError:
-            return begun(), False
-        return performance, True
+            return new_executor(), False
+        return executor, True
 
-    def _emitted(self, one: PooledTransaction, header: Block) -> list[ChainLog]:
-        topic = self.emitters.get(one.call.to) if isinstance(one.call, CallContract) else None
-        if topic is None or not isinstance(one.call, CallContract):
+    def _emitted(self, transaction: PooledTransaction, header: Block) -> list[ChainLog]:
+        topic = self.emitters.get(transaction.call.to) if isinstance(transaction.call, CallContract) else None
+        if topic is None or not isinstance(transaction.call, CallContract):
             return []
-        data = one.call.data
+        data = transaction.call.data
         words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]
-        return [ChainLog(header.number, one.call.to, (topic,), word, one.tx_hash) for word in words]
+        return [
+            ChainLog(header.number, transaction.call.to, (topic,), word, transaction.tx_hash)
+            for word in words
+        ]
 
     def _price_of(self, plan: TransactionPlan) -> int:
         """Return a transaction's effective gas price."""

@@ -41,8 +41,12 @@ def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainL
     if isinstance(event, Delivered):
         values = {"executionId": event.execution_id, "consumer": event.consumer}
     else:
-        named = event.consumer or Consumer(ZERO_ADDRESS, 0)
-        values = {"workflowId": event.workflow_id, "consumer": named.account, "gasLimit": named.gas_limit}
+        consumer = event.consumer or Consumer(ZERO_ADDRESS, 0)
+        values = {
+            "workflowId": event.workflow_id,
+            "consumer": consumer.account,
+            "gasLimit": consumer.gas_limit,
+        }
     values["phaseIndex"] = event.phase_index
     topics, data = load_contract("Deliveries").log(type(event).__name__, values)
     return ChainLog(logged.block, deliveries, topics, data, logged.tx_hash, logged.log_index)

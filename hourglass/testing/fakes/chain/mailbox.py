@@ -58,8 +58,8 @@ class MemoryMailbox:
         if mined is None:
             return
         index = 0
-        for kept in mined.state.tasks.values():
-            for event, block in ((kept.created, kept.created_in), (kept.verified, kept.verified_in)):
+        for record in mined.state.tasks.values():
+            for event, block in ((record.created, record.created_in), (record.verified, record.verified_in)):
                 if event is not None and block == number:
                     tx_hash = TxHash(event.task_hash)
                     yield LoggedTaskEvent(number, mined.header.hash, index, tx_hash, event)

@@ -28,8 +28,8 @@ RemoteConsumers = Mapping[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]
 
 def answer_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> bytes:
     """Execute a `reportOf` call and return its ABI-encoded report. Raises RevertedError on a revert."""
-    asked = load_contract("Reports").arguments("reportOf", data)
-    chain_id, execution_id, phase_index, number, result = asked
+    arguments = load_contract("Reports").arguments("reportOf", data)
+    chain_id, execution_id, phase_index, number, result = arguments
     execution = state.executions.get(execution_id)
     completed = None if execution is None else execution.phase(phase_index).completed
     if completed is None:
@@ -66,5 +66,7 @@ def report_on(
         *(workflow.definition.name, workflow.version, execution.initiator),
         *(state.spans[execution_id].started_at, phase_index, opening.at, execution.payload, result),
     )
-    named = str(consumer.account), consumer.gas_limit, NAMED_AT, consumer.confirmations or 0
-    return abi.encode([REPORT_ABI], [(chain_id, named, execution.initiator == workflow.creator, certified)])
+    consumer_fields = str(consumer.account), consumer.gas_limit, NAMED_AT, consumer.confirmations or 0
+    return abi.encode(
+        [REPORT_ABI], [(chain_id, consumer_fields, execution.initiator == workflow.creator, certified)]
+    )

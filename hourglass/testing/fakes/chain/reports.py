@@ -61,8 +61,8 @@ class MemoryReports:
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """Return the cross-chain report for a destination chain. Raises RevertedError if no report is available."""
-        which = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
+        result_arguments = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         contract = load_contract("Reports")
-        question = contract.call("reportOf", chain_id, *which)
-        (told,) = contract.answer("reportOf", await self.chain.call_latest(REPORTS, question))
-        return cast("Sequence[Any]", told)
+        calldata = contract.call("reportOf", chain_id, *result_arguments)
+        (report,) = contract.answer("reportOf", await self.chain.call_latest(REPORTS, calldata))
+        return cast("Sequence[Any]", report)

@@ -123,14 +123,14 @@ class ContractState:
 
     def table(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> AnyTable | None:
         """Return an operator set's table at a reference timestamp, or None."""
-        known = self.tables.get(operator_set, ())
-        return next((table for table in known if table.reference_timestamp == timestamp), None)
+        tables = self.tables.get(operator_set, ())
+        return next((table for table in tables if table.reference_timestamp == timestamp), None)
 
 
 def refusal(name: str, *fields: object) -> RevertedError:
     """Build the RevertedError for a Solidity custom error with the given fields."""
-    shown = ", ".join(_shown(one) for one in fields)
-    return RevertedError(reason_of(name, fields), name, f"{name}({shown})")
+    formatted = ", ".join(_shown(value) for value in fields)
+    return RevertedError(reason_of(name, fields), name, f"{name}({formatted})")
 
 
 # ── Tables ────────────────────────────────────────────────────────────────────────────────────────────
@@ -229,9 +229,9 @@ def require_quorum(
     """Raise RevertedError unless signed stake meets the threshold for every weight type and is positive for the first."""
     if signed[0] == 0:
         raise refusal("NoStakeSigned")
-    for column, (have, whole) in enumerate(zip(signed, total, strict=True)):
-        if have * FULL < threshold * whole:
-            raise refusal("ThresholdNotMet", column, have, whole, threshold)
+    for column, (signed_weight, total_weight) in enumerate(zip(signed, total, strict=True)):
+        if signed_weight * FULL < threshold * total_weight:
+            raise refusal("ThresholdNotMet", column, signed_weight, total_weight, threshold)
 
 
 def _shown(value: object) -> str:

@@ -70,8 +70,8 @@ class ScheduleCall:
         match function, arguments:
             case "start", ():
                 self._start_due()
-            case "start", (told,):
-                self._start_for(told)
+            case "start", (event_log,):
+                self._start_for(event_log)
             case "restart", (execution_id,):
                 self._restart(ExecutionId(execution_id))
             case "replace", (execution_id,):
@@ -93,25 +93,25 @@ class ScheduleCall:
             creator, workflow = terms[0], terms[1]
             kind = Events(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
         owner = self.progress.sender
-        made = _address(owner, terms, 0)
-        if made in self._all:
-            made = _address(owner, terms, len(self._all))
-        self.address = made
-        self._log("Schedules", SCHEDULES, "ScheduleCreated", schedule=str(made), owner=str(owner))
-        kept = KeptSchedule(owner, creator, workflow, kind, Limits(*limits), call.value_wei)
-        self.progress.state = replace(self.progress.state, schedules={**self._all, made: kept})
+        new_address = _address(owner, terms, 0)
+        if new_address in self._all:
+            new_address = _address(owner, terms, len(self._all))
+        self.address = new_address
+        self._log("Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner))
+        record = KeptSchedule(owner, creator, workflow, kind, Limits(*limits), call.value_wei)
+        self.progress.state = replace(self.progress.state, schedules={**self._all, new_address: record})
         self._begin()
 
     def _by_its_owner(self, function: str, arguments: tuple[Any, ...]) -> None:
-        own = self._own
-        if self.progress.sender != own.owner:
-            raise refusal("NotTheOwner", str(own.owner).lower(), str(self.progress.sender).lower())
+        record = self._own
+        if self.progress.sender != record.owner:
+            raise refusal("NotTheOwner", str(record.owner).lower(), str(self.progress.sender).lower())
         match function, arguments:
             case "startNow", ():
-                assert isinstance(own.kind, Times)
-                self._log_started(0, self._executed(own.kind.schedule.payload), 0)
+                assert isinstance(record.kind, Times)
+                self._log_started(0, self._executed(record.kind.schedule.payload), 0)
             case "setPaused", (is_paused,):
-                if own.is_paused and not is_paused:
+                if record.is_paused and not is_paused:
                     self._begin()
                 self._keep(is_paused=is_paused)
             case "setLimits", (limits,):
@@ -119,10 +119,10 @@ class ScheduleCall:
             case "cancel", (execution_id,):
                 self.perform(self.address, CancelExecution(ExecutionId(execution_id)))
             case "withdraw", (amount,):
-                taken = own.balance_wei if amount == UINT256_MAX else amount
-                if taken > own.balance_wei:
-                    raise refusal("EtherRefused", str(own.owner).lower())
-                self._keep(balance_wei=own.balance_wei - taken)
+                withdrawn_wei = record.balance_wei if amount == UINT256_MAX else amount
+                if withdrawn_wei > record.balance_wei:
+                    raise refusal("EtherRefused", str(record.owner).lower())
+                self._keep(balance_wei=record.balance_wei - withdrawn_wei)
             case _:
                 raise ValueError(f"the in-memory fake of a schedule does not implement {function}")
 
@@ -140,26 +140,26 @@ class ScheduleCall:
     # ── Timed schedules ───────────────────────────────────────────────────────────────────────────────
 
     def _start_due(self) -> None:
-        own, now = self._own, self.progress.now
-        assert isinstance(own.kind, Times)
-        if own.is_paused:
+        record, now = self._own, self.progress.now
+        assert isinstance(record.kind, Times)
+        if record.is_paused:
             raise refusal("Paused")
-        found = own.kind.due(own.limits.runs, now)
+        found = record.kind.due(record.limits.runs, now)
         if found.at is None:
             raise refusal("NotDue", found.later or 0)
-        first, terms = own.kind.next_at, own.kind.schedule
+        first, terms = record.kind.next_at, record.kind.schedule
         if first is not None and found.at > first:
             self._log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
-        self._keep(kind=replace(own.kind, next_at=following(terms, found.at)))
-        before = own.last_execution
+        self._keep(kind=replace(record.kind, next_at=following(terms, found.at)))
+        before = record.last_execution
         if terms.overlap is not Overlap.START and before is not None and self._runs_on(before):
             if terms.overlap is Overlap.WAIT:
                 raise refusal("StillRunning", before)
             self._log("TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before)
             self._settle()
             return
-        if own.limits.runs != ALL_RUNS:
-            self._keep(limits=replace(own.limits, runs=own.limits.runs - 1))
+        if record.limits.runs != ALL_RUNS:
+            self._keep(limits=replace(record.limits, runs=record.limits.runs - 1))
         execution_id = self._executed(terms.payload)
         self._log_started(found.at, execution_id, self._settle())
 
@@ -172,8 +172,8 @@ class ScheduleCall:
 
     # ── Event schedules ───────────────────────────────────────────────────────────────────────────────
 
-    def _start_for(self, told: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
-        transaction_hash, index, topics, data = told
+    def _start_for(self, event_log: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
+        transaction_hash, index, topics, data = event_log
         kind = self._events
         is_awaited = _matches(kind.topics, topics) and _reaches(kind.at_least, data)
         if not is_awaited:
@@ -234,9 +234,9 @@ class ScheduleCall:
 
     def _run(self, payload: bytes, previous: Beginning | None = None) -> ExecutionId:
         """Start an execution for an event. The schedule reimburses only its owner and allowlisted aggregators."""
-        own, sender, event = self._own, self.progress.sender, event_in(payload)
+        record, sender, event = self._own, self.progress.sender, event_in(payload)
         assert event is not None
-        if own.is_paused or own.limits.runs == 0:
+        if record.is_paused or record.limits.runs == 0:
             raise refusal("Paused")
         execution_id = self._executed(payload)
         if previous is None:
@@ -262,16 +262,18 @@ class ScheduleCall:
 
     def _executed(self, payload: bytes) -> ExecutionId:
         """Start an execution of the latest version of the schedule's workflow."""
-        own, home = self._own, self.progress.home
-        version = self.progress.state.versions.get((own.creator, own.workflow), 0)
+        record, settings = self._own, self.progress.home
+        version = self.progress.state.versions.get((record.creator, record.workflow), 0)
         if version == 0:
-            raise refusal("NoWorkflow", str(own.creator).lower(), own.workflow)
-        newest = workflow_id(home.chain_id, home.state_machine, own.creator, own.workflow, version)
+            raise refusal("NoWorkflow", str(record.creator).lower(), record.workflow)
+        newest = workflow_id(
+            settings.chain_id, settings.state_machine, record.creator, record.workflow, version
+        )
         self.perform(self.address, ExecuteWorkflow(newest, payload))
         started = next(
-            one for one in reversed(self.progress.events) if isinstance(one, WorkflowExecutionStarted)
+            event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
         )
-        if isinstance(own.kind, Times) and own.kind.schedule.overlap is not Overlap.START:
+        if isinstance(record.kind, Times) and record.kind.schedule.overlap is not Overlap.START:
             self._keep(last_execution=started.execution_id)
         return started.execution_id
 
@@ -285,10 +287,10 @@ class ScheduleCall:
         return price
 
     def _spend(self, amount: int) -> None:
-        own, today = self._own, self.progress.now // DAY_S
-        wanted = amount + (own.spent_wei if own.spent_on == today else 0)
-        if wanted > own.limits.per_day_wei:
-            raise refusal("DailyLimitReached", own.limits.per_day_wei, wanted)
+        record, today = self._own, self.progress.now // DAY_S
+        wanted = amount + (record.spent_wei if record.spent_on == today else 0)
+        if wanted > record.limits.per_day_wei:
+            raise refusal("DailyLimitReached", record.limits.per_day_wei, wanted)
         self._keep(spent_on=today, spent_wei=wanted)
 
     @property
@@ -300,13 +302,18 @@ class ScheduleCall:
         return self._all[self.address]
 
     def _keep(self, **changes: Any) -> None:
-        kept = {**self._all, self.address: replace(self._own, **changes)}
-        self.progress.state = replace(self.progress.state, schedules=kept)
+        schedules = {**self._all, self.address: replace(self._own, **changes)}
+        self.progress.state = replace(self.progress.state, schedules=schedules)
 
     def _log_started(self, occurrence: int, execution_id: ExecutionId, spent: int) -> None:
         starter = str(self.progress.sender)
-        told = {"occurrence": occurrence, "executionId": execution_id, "starter": starter, "spent": spent}
-        self._log("TimedSchedule", self.address, "Started", **told)
+        event_fields = {
+            "occurrence": occurrence,
+            "executionId": execution_id,
+            "starter": starter,
+            "spent": spent,
+        }
+        self._log("TimedSchedule", self.address, "Started", **event_fields)
 
     def _log(self, contract: str, emitter: Address, name: str, **fields: Any) -> None:
         topics, data = load_contract(contract).log(name, fields)
@@ -316,16 +323,16 @@ class ScheduleCall:
 def overdue(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...]:
     """The open phases whose deadline has passed."""
     started = ((index, execution.phase(index).started) for index in execution.open_phases)
-    return tuple(index for index, one in started if one is not None and one.deadline < now)
+    return tuple(index for index, attempt in started if attempt is not None and attempt.deadline < now)
 
 
-def _matches(wanted: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
+def _matches(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
     """Return True if a log's topics match the filter, where a zero topic is a wildcard.
 
     The number of topics is bounded, so that one log cannot be submitted in two forms.
     """
-    return len(wanted) <= len(topics) <= max(len(wanted), LOGGED_TOPICS) and all(
-        not any(one) or one == topic for one, topic in zip(wanted, topics, strict=False)
+    return len(topic_filter) <= len(topics) <= max(len(topic_filter), LOGGED_TOPICS) and all(
+        not any(expected) or expected == topic for expected, topic in zip(topic_filter, topics, strict=False)
     )
 
 

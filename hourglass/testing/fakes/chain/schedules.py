@@ -40,16 +40,16 @@ class MemorySchedules(LoggedSchedules):
 
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
         """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
-        seen = await self.chain.newest()
+        head_block = await self.chain.newest()
         return tuple(
-            _overview(address, one, seen)
-            for address, one in seen.state.schedules.items()
-            if isinstance(one.kind, Events) == for_events
+            _overview(address, record, head_block)
+            for address, record in head_block.state.schedules.items()
+            if isinstance(record.kind, Events) == for_events
         )
 
     async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
         """Return the current state of the schedules at the given addresses."""
-        return tuple(one for one in await self.served(for_events) if one.schedule in which)
+        return tuple(overview for overview in await self.served(for_events) if overview.schedule in which)
 
     async def at_least(self, schedule: Address) -> int | None:
         """Return an event schedule's minimum for the first word of event data, or None for a timed schedule."""
@@ -61,12 +61,12 @@ class MemorySchedules(LoggedSchedules):
     ) -> StartOccurrence | NotStarted:
         """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
-        price, kept = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
-        if schedule not in kept:
+        price, schedules = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
+        if schedule not in schedules:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
-        dear = too_dear(price, kept[schedule].limits)
-        if dear is not None:
-            return dear
+        price_rejection = too_dear(price, schedules[schedule].limits)
+        if price_rejection is not None:
+            return price_rejection
         try:
             ledger.simulate(call, sender, await self.chain.newest(), gas_price_wei=price)
         except RevertedError as error:
@@ -74,41 +74,41 @@ class MemorySchedules(LoggedSchedules):
         return call
 
 
-def _overview(address: Address, one: KeptSchedule, seen: Mined) -> Overview:
-    match one.kind:
+def _overview(address: Address, record: KeptSchedule, head_block: Mined) -> Overview:
+    match record.kind:
         case Times() as times:
-            starts, awaits, next_at = times.schedule.when, None, times.next_at if one.limits.runs else None
+            starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
         case Events() as events:
             starts, next_at = in_words(events.emitter, events.topics), None
             topics = tuple(topic if any(topic) else None for topic in events.topics)
             awaits = EventSchedule(
-                address, one.workflow, events.emitter, topics, events.since, events.at_least
+                address, record.workflow, events.emitter, topics, events.since, events.at_least
             )
     return Overview(
         schedule=address,
-        owner=one.owner,
-        creator=one.creator,
-        workflow=one.workflow,
+        owner=record.owner,
+        creator=record.creator,
+        workflow=record.workflow,
         next_at=next_at,
-        is_paused=one.is_paused,
-        balance_wei=one.balance_wei,
+        is_paused=record.is_paused,
+        balance_wei=record.balance_wei,
         starts=starts,
         awaits=awaits,
-        limits=one.limits,
-        due_at=_due(one, seen),
+        limits=record.limits,
+        due_at=_due(record, head_block),
     )
 
 
-def _due(one: KeptSchedule, seen: Mined) -> int | None:
+def _due(record: KeptSchedule, head_block: Mined) -> int | None:
     """Return the timestamp of the occurrence that is due, or None, as `Schedules.due` does."""
-    if one.is_paused or not one.balance_wei or not isinstance(one.kind, Times):
+    if record.is_paused or not record.balance_wei or not isinstance(record.kind, Times):
         return None
-    before = None if one.last_execution is None else seen.state.executions[one.last_execution]
+    before = None if record.last_execution is None else head_block.state.executions[record.last_execution]
     if (
         before is not None
-        and one.kind.schedule.overlap is Overlap.WAIT
+        and record.kind.schedule.overlap is Overlap.WAIT
         and before.status is ExecutionStatus.RUNNING
-        and not overdue(before, seen.header.timestamp)
+        and not overdue(before, head_block.header.timestamp)
     ):
         return None
-    return one.kind.due(one.limits.runs, seen.header.timestamp).at
+    return record.kind.due(record.limits.runs, head_block.header.timestamp).at

@@ -43,7 +43,7 @@ class TaskTerms(NamedTuple):
 
 
 def created(
-    state: ContractState, home: MachineSettings, block: Block, terms: TaskTerms
+    state: ContractState, settings: MachineSettings, block: Block, terms: TaskTerms
 ) -> tuple[ContractState, TaskHash]:
     """Create a task, and return the new state and the task hash.
 
@@ -58,33 +58,33 @@ def created(
     # The hash only has to be unique. It need not match EigenLayer's, because nothing recomputes it.
     number = len(state.tasks).to_bytes(8, "big")
     task_hash = TaskHash(
-        keccak(b"task" + number + home.chain_id.to_bytes(8, "big") + operator_set.key + payload)
+        keccak(b"task" + number + settings.chain_id.to_bytes(8, "big") + operator_set.key + payload)
     )
     task = TaskCreated(
-        home.admin,
+        settings.admin,
         task_hash,
         operator_set,
         table.reference_timestamp,
-        home.admin,
+        settings.admin,
         0,
         ChainTime(block.timestamp + sla_s),
         payload,
     )
-    kept = KeptTask(task, block.number, block.timestamp, threshold)
-    return replace(state, tasks={**state.tasks, task_hash: kept}), task_hash
+    record = KeptTask(task, block.number, block.timestamp, threshold)
+    return replace(state, tasks={**state.tasks, task_hash: record}), task_hash
 
 
 def answered(
-    state: ContractState, home: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
+    state: ContractState, settings: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
 ) -> ContractState:
     """The state after `submitResult`. Raises RevertedError where the mailbox reverts."""
-    kept = state.tasks.get(call.task_hash)
-    status = TaskStatus.NONE if kept is None else kept.status_at(block.timestamp)
-    if kept is None or status is not TaskStatus.CREATED:
+    record = state.tasks.get(call.task_hash)
+    status = TaskStatus.NONE if record is None else record.status_at(block.timestamp)
+    if record is None or status is not TaskStatus.CREATED:
         raise refusal("InvalidTaskStatus", TaskStatus.CREATED, status)
-    if block.timestamp <= kept.created_at:
+    if block.timestamp <= record.created_at:
         raise refusal("TimestampAtCreation")
-    task, certificate = kept.created, call.certificate
+    task, certificate = record.created, call.certificate
     if certificate.reference_timestamp != task.reference_timestamp:
         raise refusal("InvalidReferenceTimestamp")
     if certificate.message_hash != task_message_hash(call.task_hash, call.result):
@@ -96,37 +96,39 @@ def answered(
     )
     if empty:
         raise refusal("EmptyCertificateSignature")
-    signed, total = verified_weights(state, task.operator_set, certificate, block.timestamp, home.backend)
-    if kept.threshold is not None and signed[0] < total[0] * kept.threshold // FULL:
+    signed, total = verified_weights(state, task.operator_set, certificate, block.timestamp, settings.backend)
+    if record.threshold is not None and signed[0] < total[0] * record.threshold // FULL:
         raise refusal("ThresholdNotMet")
     verified = TaskVerified(sender, call.task_hash, task.operator_set, certificate.encode(), call.result)
-    done = replace(kept, verified=verified, verified_in=block.number)
+    done = replace(record, verified=verified, verified_in=block.number)
     return replace(state, tasks={**state.tasks, call.task_hash: done})
 
 
 def view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskView | None:
     """The task as of a block; None for an unknown hash."""
-    kept = state.tasks.get(task_hash)
-    if kept is None:
+    record = state.tasks.get(task_hash)
+    if record is None:
         return None
-    task = kept.created
+    task = record.created
     (table,) = [
-        one for one in state.tables[task.operator_set] if one.reference_timestamp == task.reference_timestamp
+        table
+        for table in state.tables[task.operator_set]
+        if table.reference_timestamp == task.reference_timestamp
     ]
     return TaskView(
         as_of=block.timestamp,
         block=block.number,
         task_hash=task_hash,
-        status=kept.status_at(block.timestamp),
+        status=record.status_at(block.timestamp),
         creator=task.creator,
-        created_at=kept.created_at,
+        created_at=record.created_at,
         deadline=task.deadline,
         operator_set=task.operator_set,
         reference_timestamp=task.reference_timestamp,
         payload=task.payload,
-        result=b"" if kept.verified is None else kept.verified.result,
+        result=b"" if record.verified is None else record.verified.result,
         curve=table.curve,
-        threshold=kept.threshold,
+        threshold=record.threshold,
         hook=ZERO_ADDRESS,
         fee_token=ZERO_ADDRESS,
         avs_fee=task.avs_fee,

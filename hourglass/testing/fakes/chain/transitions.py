@@ -67,19 +67,21 @@ class Progress:
 
     # ── Look-ups ──────────────────────────────────────────────────────────────────────────────────────
 
-    def execution(self, which: ExecutionId) -> ExecutionState:
+    def execution(self, execution_id: ExecutionId) -> ExecutionState:
         """Return an execution's state. Raises RevertedError if the ID is unknown."""
-        execution = self.state.executions.get(which)
+        execution = self.state.executions.get(execution_id)
         if execution is None:
-            raise refusal("UnknownExecution", which)
+            raise refusal("UnknownExecution", execution_id)
         return execution
 
-    def known(self, which: ExecutionId, index: PhaseIndex) -> tuple[ExecutionState, RegisteredWorkflow]:
+    def known(
+        self, execution_id: ExecutionId, index: PhaseIndex
+    ) -> tuple[ExecutionState, RegisteredWorkflow]:
         """Return an execution and its workflow. Raises RevertedError if the execution or the phase is unknown."""
-        execution = self.execution(which)
+        execution = self.execution(execution_id)
         workflow = self.state.workflows[execution.workflow_id]
         if not 0 <= index < len(workflow.definition.phases):
-            raise refusal("UnknownPhase", which, index)
+            raise refusal("UnknownPhase", execution_id, index)
         return execution, workflow
 
     def emit(self, event: ExecutionEvent) -> None:
@@ -91,12 +93,12 @@ class Progress:
 
     # ── Starting phases ───────────────────────────────────────────────────────────────────────────────
 
-    def start(self, which: ExecutionId, index: PhaseIndex) -> None:
+    def start(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt. Raises RevertedError without a usable table, and then changes nothing."""
-        execution, workflow = self.known(which, index)
+        execution, workflow = self.known(execution_id, index)
         phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
         before = execution.phase(index)
-        deadline = self._deadline(which, phase.timeout_s)
+        deadline = self._deadline(execution_id, phase.timeout_s)
         table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
         require_fresh(self.state, table, deadline)
         if before.started is None:
@@ -105,11 +107,14 @@ class Progress:
             inputs = before.started.inputs_hash
         self.state = replace(
             self.state,
-            openings={**self.state.openings, (which, index): AttemptStart(self.now, self.block.number)},
+            openings={
+                **self.state.openings,
+                (execution_id, index): AttemptStart(self.now, self.block.number),
+            },
         )
         self.emit(
             PhaseStarted(
-                which,
+                execution_id,
                 index,
                 _next_attempt(execution, index),
                 operator_set,
@@ -120,63 +125,63 @@ class Progress:
             )
         )
 
-    def decision(self, which: ExecutionId, index: PhaseIndex) -> bool | None:
+    def decision(self, execution_id: ExecutionId, index: PhaseIndex) -> bool | None:
         """Evaluate a phase's condition on its dependencies' results.
 
         Returns None if the phase has no condition, or if the results alone do not decide the condition.
         """
-        execution, workflow = self.known(which, index)
+        execution, workflow = self.known(execution_id, index)
         phase = workflow.definition.phases[index]
         if not phase.trigger_condition:
             return None
         condition = decode(phase.trigger_condition, phase.dependencies)
         return decided(condition, execution.results(phase.dependencies))
 
-    def start_or_end(self, which: ExecutionId, index: PhaseIndex) -> None:
+    def start_or_end(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt, skip the phase, or apply its failure policy."""
-        execution, workflow = self.known(which, index)
+        execution, workflow = self.known(execution_id, index)
         attempt = _next_attempt(execution, index)
         is_new = execution.phase(index).status is PhaseStatus.PENDING
         try:
-            if is_new and self.decision(which, index) is False:
+            if is_new and self.decision(execution_id, index) is False:
                 if workflow.definition.phases[index].options.skip_if_unmet:
-                    self.emit(PhaseSkipped(which, index, attempt))
+                    self.emit(PhaseSkipped(execution_id, index, attempt))
                     return
                 raise refusal("TriggerNotMet")
-            self.start(which, index)
-        except RevertedError as problem:
-            self.emit(PhaseFailed(which, index, attempt, problem.error_name))
-            self.give_up(which, index)
+            self.start(execution_id, index)
+        except RevertedError as error:
+            self.emit(PhaseFailed(execution_id, index, attempt, error.error_name))
+            self.give_up(execution_id, index)
 
-    def give_up(self, which: ExecutionId, index: PhaseIndex) -> None:
+    def give_up(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Apply the failure policy of a phase that has failed permanently."""
-        _, workflow = self.known(which, index)
+        _, workflow = self.known(execution_id, index)
         options = workflow.definition.phases[index].options
         match options.on_failure:
             case FailurePolicy.FAIL_EXECUTION:
-                self.emit(WorkflowFailed(which, index))
+                self.emit(WorkflowFailed(execution_id, index))
             case FailurePolicy.CONTINUE:
-                self.emit(PhaseGivenUp(which, index))
+                self.emit(PhaseGivenUp(execution_id, index))
             case FailurePolicy.FALLBACK:
-                self.emit(PhaseFellBack(which, index, options.fallback_phase))
-                self.start_or_end(which, options.fallback_phase)
+                self.emit(PhaseFellBack(execution_id, index, options.fallback_phase))
+                self.start_or_end(execution_id, options.fallback_phase)
 
-    def advance(self, which: ExecutionId) -> None:
+    def advance(self, execution_id: ExecutionId) -> None:
         """Start phases whose dependencies are done, lowest first; then complete the execution if nothing is left."""
-        _, workflow = self.known(which, PhaseIndex(0))
+        _, workflow = self.known(execution_id, PhaseIndex(0))
         definition = workflow.definition
-        while ready := startable(self.execution(which), definition):
-            self.start_or_end(which, ready[0])
-        execution = self.execution(which)
+        while ready := startable(self.execution(execution_id), definition):
+            self.start_or_end(execution_id, ready[0])
+        execution = self.execution(execution_id)
         needed = set(map(PhaseIndex, range(len(definition.phases)))) - definition.fallbacks
         if execution.status is ExecutionStatus.RUNNING and all(map(execution.is_resolved, needed)):
-            self.emit(WorkflowCompleted(which))
+            self.emit(WorkflowCompleted(execution_id))
 
-    def _deadline(self, which: ExecutionId, timeout_s: int) -> ChainTime:
+    def _deadline(self, execution_id: ExecutionId, timeout_s: int) -> ChainTime:
         """Return the deadline of an attempt that starts now, capped at the execution's deadline."""
-        overall = self.state.spans[which].deadline
+        execution_deadline = self.state.spans[execution_id].deadline
         deadline = ChainTime(self.now + timeout_s)
-        return deadline if overall is None else min(deadline, overall)
+        return deadline if execution_deadline is None else min(deadline, execution_deadline)
 
 
 def _next_attempt(execution: ExecutionState, index: PhaseIndex) -> Attempt:
