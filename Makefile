@@ -1,12 +1,14 @@
-# Everything sets itself up. `make demo` needs Python ≥ 3.11, npm and nothing else; later runs are offline.
+# Each target installs its own dependencies. `make demo` needs only Python ≥ 3.11 and npm; later runs work offline.
 PYTHON ?= python3
 BIN := .venv/bin
-# Many tests wait for servers and deadlines: with no more processes than cores, a third of the machine would stand idle.
+# Run more test workers than cores: many tests wait for servers and deadlines, which would leave a third of the CPU
+# idle.
 WORKERS = $(shell $(PYTHON) -c 'import os; print(os.cpu_count() + 2)')
-# uv takes a tenth of pip's time. It does not read pip's settings: where only these name a package index, pip steps in.
+# uv is ten times faster than pip but ignores pip's settings, so fall back to pip if only those configure a package
+# index.
 INSTALL = install() { VIRTUAL_ENV=.venv $(BIN)/uv pip install -q --compile-bytecode "$$@" 2> /dev/null || $(BIN)/pip install -q --disable-pip-version-check "$$@"; }; install
 SHELL := /bin/bash
-# Tests start hundreds of processes: without bytecode, each would compile whatever it imports.
+# Tests start hundreds of processes. Without cached bytecode, each process would recompile every module that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
 .PHONY: help demo dev test ready compiled test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
@@ -14,20 +16,20 @@ unexport PYTHONDONTWRITEBYTECODE
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
 
-demo: .setup/run .setup/chain ## Run a workflow on a local network of five operators, one of them broken
+demo: .setup/run .setup/chain ## Run a workflow on a local network of five operators, one of which is faulty
 	@$(BIN)/hourglass demo
 
 dev: .setup/run .setup/chain ## Keep a local network running
 	@$(BIN)/hourglass dev
 
-test: ## Run the tests of each change, but for those that need Docker
+test: ## Run the standard test suite, excluding tests that need Docker
 	+@$(MAKE) --no-print-directory -j 4 ready
 	$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not containers and not soak" $(PYTEST)
 
 ready: .setup/dev .setup/chain .setup/helm compiled
 
 compiled: .setup/contracts
-	@echo "Compiling the contracts: one to six minutes if they have changed, as the machine is"
+	@echo "Compiling the contracts: this takes one to six minutes if they have changed"
 	@cd contracts && node_modules/.bin/forge build
 
 test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
@@ -43,7 +45,7 @@ lint: .setup/dev .setup/contracts ## Check style, types and the import rules
 	$(BIN)/codespell
 	cd contracts && node_modules/.bin/forge fmt --check
 
-images: ## Build the container images, also where no registry can be reached
+images: ## Build the container images (works without registry access)
 	deploy/build-images
 
 bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and gas on this machine
@@ -60,20 +62,20 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 	$(BIN)/hourglass bench endpoints
 	$(BIN)/hourglass bench commands
 
-soak: ## Everything at full effort, which takes an hour or two; SEEDS, SECONDS_TO_RUN and INPUTS make it longer
+soak: ## Run the extended test suite (one to two hours); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready
 	PYTHONPATH=tests $(BIN)/python -m soak
 
-mutants: .setup/dev ## Plant faults into copies of this code, one at a time: the tests of each change have to find them
+mutants: .setup/dev ## Run mutation tests: check that the standard suite detects each injected bug
 	PYTHONPATH=tests $(BIN)/python -m mutants $(if $(REPORT),--report $(REPORT))
 
-chaos: .setup/dev .setup/chain ## A network of real processes in SECONDS_TO_RUN (default 600) seconds of real faults, drawn from SEED
+chaos: .setup/dev .setup/chain ## Inject faults into a multi-process network for SECONDS_TO_RUN seconds (default 600), seeded by SEED
 	PYTHONPATH=tests $(BIN)/python -m e2e.chaos --seconds $${SECONDS_TO_RUN:-600} --seed $${SEED:-0} $(if $(REPORT),--report $(REPORT))
 
-abi: .setup/run .setup/contracts ## Compile the contracts into the package
+abi: .setup/run .setup/contracts ## Compile the contracts and export their ABIs into the Python package
 	$(BIN)/python contracts/export_abi.py
 
-stubs: .setup/dev ## Write the messages of gRPC services from protos/
+stubs: .setup/dev ## Generate the protobuf message classes from protos/
 	$(BIN)/python protos/generate.py
 
 docs: .setup/run ## Regenerate the reference pages, then build the manual in site/
@@ -85,10 +87,10 @@ site: .setup/site/ready .setup/chain ## Build the manual in site/; a broken link
 	NO_MKDOCS_2_WARNING=1 .setup/site/bin/mkdocs build --strict
 	@echo "To read and search the manual: $(PYTHON) -m http.server --bind 127.0.0.1 --directory site"
 
-surface: .setup/run ## Record additions to the public surface in its snapshot
+surface: .setup/run ## Update the public API snapshot with new additions
 	PYTHONPATH=tests $(BIN)/python -m surface
 
-lock: ## Resolve the dependencies anew
+lock: ## Regenerate the dependency lock files
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras --extra local --extra grpc -o requirements/run.txt pyproject.toml
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras -c requirements/run.txt -o requirements/client.txt requirements/client.in
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras --allow-unsafe -c requirements/run.txt -c requirements/client.txt -o requirements/dev.txt requirements/dev.in
@@ -97,10 +99,10 @@ lock: ## Resolve the dependencies anew
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --allow-unsafe -o requirements/build.txt requirements/build.in
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host -o requirements/install.txt requirements/install.in
 
-clean: ## Remove everything that was set up
+clean: ## Remove the installed tools and environments
 	rm -rf .venv .setup site docs/assets/mermaid.js node_modules deploy/helm/node_modules contracts/node_modules contracts/out contracts/cache
 
-# ── Set-up: each stamp is made again only when its lock file changes ──────────────────────────────────
+# ── Setup: each stamp file is rebuilt only when its lock file changes ─────────────────────────────────
 
 .setup/venv:
 	@echo "Setting up: virtual environment"
@@ -110,7 +112,7 @@ clean: ## Remove everything that was set up
 	@touch $@
 
 .setup/run: .setup/venv requirements/install.txt requirements/run.txt requirements/client.txt requirements/build.txt pyproject.toml
-	@echo "Setting up: Python packages (a minute or a few, as the network is)"
+	@echo "Setting up: Python packages (this may take a few minutes)"
 	@$(BIN)/pip install -q --disable-pip-version-check --require-hashes -r requirements/install.txt
 	@$(INSTALL) --require-hashes -r requirements/build.txt
 	@$(INSTALL) --no-build-isolation --require-hashes -r requirements/run.txt
@@ -135,7 +137,7 @@ clean: ## Remove everything that was set up
 	@cd contracts && npm ci --loglevel=error --no-fund --no-audit > /dev/null
 	@touch $@
 
-# `make soak` alone needs it.
+# Only `make soak` needs these analysis tools.
 .setup/analysis/ready: .setup/run .setup/contracts requirements/analysis.txt
 	@echo "Setting up: slither and halmos"
 	@$(PYTHON) -m venv .setup/analysis
@@ -154,7 +156,7 @@ clean: ## Remove everything that was set up
 	@cd deploy/helm && npm ci --loglevel=error --no-fund --no-audit > /dev/null
 	@touch $@
 
-# `make soak` alone needs it, where there is Go. The first time it compiles go-ethereum.
+# Only `make soak` needs this node, and only if Go is installed. The first build compiles go-ethereum.
 .setup/amsterdam-node: $(wildcard tests/amsterdam/node/*)
 	@echo "Setting up: a chain with the rules of the Amsterdam fork (ten minutes or more at first)"
 	@mkdir -p .setup

@@ -1,17 +1,18 @@
-# The images of an agent, an aggregator and the command, and of a network to rehearse on:
+# Builds the images for the agent, the aggregator, the CLI and a local test network:
 #
 #     docker build -f deploy/Dockerfile --target agent -t hourglass-agent .
 #
-# BASE is any Debian with Python ≥ 3.11, and BUILDER the same with venv and strip. Where no registry is reachable,
-# `deploy/build-images` makes both, and fetches the Python packages; what is installed is the lock file's in any case.
+# BASE is any Debian image with Python ≥ 3.11. BUILDER also needs venv and strip. Without registry access,
+# `deploy/build-images` creates both images and downloads the Python packages. Either way, the lock file determines what
+# is installed.
 ARG BASE=python:3.11-slim-bookworm
 ARG BUILDER=python:3.11-bookworm
 ARG NODE=node:22-bookworm-slim
 
 FROM ${BASE} AS base
 RUN command -v tini || (apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*)
-# It keeps what the container was started with, passwords too, and the AVS's code runs as the same user. Linux shows a
-# process's environment to nobody who may run its program and not read it.
+# tini keeps the container's initial environment, including passwords, and AVS code runs as the same user. Making the
+# binary executable but unreadable stops Linux from exposing that environment.
 RUN chmod 711 "$(command -v tini)"
 RUN groupadd --gid 10001 hourglass \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/hourglass --shell /usr/sbin/nologin hourglass \
@@ -24,9 +25,9 @@ ARG PIP_FIND_LINKS=
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
 COPY requirements/build.txt requirements/run.txt requirements/client.tx[t] deploy/wheelhous[e] wheelhouse/
-# What only compilers and testers read is half of the packages' size. mclbn256 is 21 MB of hexadecimal in one module:
-# once, compiled, is enough. All this comes before our own code, which changes more often. client.txt is for WebSocket and
-# IPC endpoints; older releases have none.
+# Remove files that only compilers and tests need, which are half of the packages' size. mclbn256 is a 21 MB module of
+# hexadecimal, so keep only its compiled form. These layers precede the project's code, which changes more often.
+# client.txt adds WebSocket and IPC support; older releases lack that file.
 RUN python3 -m venv /opt/hourglass \
  && /opt/hourglass/bin/pip install -q --require-hashes -r wheelhouse/build.txt \
  && /opt/hourglass/bin/pip install -q --require-hashes --no-build-isolation -r wheelhouse/run.txt \
@@ -54,8 +55,8 @@ WORKDIR /var/lib/hourglass
 USER hourglass
 
 FROM runtime AS node
-# Whoever reaches a container's port was let in by its owner: health, metrics and status are there without being asked for.
-# No host: all addresses, of IPv6 too, which may be the only ones that a pod has.
+# Serve health, metrics and status by default, since the container's owner controls access to the port. No host is set,
+# so the API listens on all addresses, including IPv6, which may be all that a pod has.
 ENV HOURGLASS_API='{"host": "", "port": 9000}'
 HEALTHCHECK --interval=10s --timeout=3s --start-period=30s CMD ["python3", "-IS", "/opt/hourglass/probe.py"]
 
@@ -71,7 +72,7 @@ FROM runtime AS cli
 ENTRYPOINT ["tini", "--", "hourglass"]
 CMD ["--help"]
 
-# ── A network to rehearse on: the servers that production has from elsewhere ──
+# ── Local test network: includes the servers that are external in production ──
 
 FROM ${NODE} AS npm
 WORKDIR /npm

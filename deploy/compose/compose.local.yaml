@@ -1,8 +1,8 @@
-# The same network where no image can be pulled: `deploy/build-images` first, then
+# Override for running the network without registry access. Run `deploy/build-images` first, then:
 #
 #     docker compose -f compose.yaml -f compose.local.yaml up
 #
-# Grafana is left out: no package index has it.
+# Grafana is omitted, because it is not available from a package index.
 services:
   prometheus:
     image: hourglass-prometheus

@@ -5,14 +5,13 @@
 #     docker compose run --rm hourglass workflow register /examples/price_oracle/workflow.py:quick
 #     docker compose run --rm hourglass workflow execute price-oracle-quick --input ETH/USD
 #
-# http://localhost:9000/console/ shows what becomes of it; the token that it asks for is in network/user/console.token.
-# http://localhost:3000 is Grafana with the dashboard, http://localhost:9090 Prometheus with the alerts. Without a registry to
-# pull from, see compose.local.yaml.
+# The web console is at http://localhost:9000/console/, and its access token is in network/user/console.token. Grafana
+# is at http://localhost:3000 and Prometheus at http://localhost:9090. Without registry access, see compose.local.yaml.
 #
 # After a new image, run ./restart-bus before `docker compose up`, which would replace all NATS servers at once.
 #
-# All that it writes is in ./network (or FOLDER), with a folder for each node as it would be on a host of its own: delete it to
-# begin anew.
+# All generated files are in ./network (or FOLDER), with one folder per node, laid out as on a separate host. Delete
+# that folder to start over.
 x-build: &build
   context: ../..
   dockerfile: deploy/Dockerfile
@@ -60,7 +59,7 @@ services:
     user: "0"
     volumes: ["${FOLDER:-./network}/chain:/state"]
 
-  # Once: keys, contracts, and the files of every node.
+  # One-time setup: generates keys, deploys the contracts and writes every node's files.
   setup:
     <<: *local
     restart: "no"
@@ -73,7 +72,7 @@ services:
     volumes: ["${FOLDER:-./network}:/network"]
     depends_on: [chain]
 
-  # Stands in for the operators' own sources of prices.
+  # Mock of the operators' price sources.
   feed:
     <<: *local
     command: ["python3", "-m", "hourglass.testing.price_feed", "8000"]
@@ -112,7 +111,7 @@ services:
     <<: *aggregator
     volumes: ["${FOLDER:-./network}/aggregator-2:/etc/hourglass:ro"]
 
-  # The command, for `docker compose run --rm hourglass …`.
+  # The CLI, for `docker compose run --rm hourglass …`.
   hourglass:
     <<: *local
     profiles: [command]
@@ -130,7 +129,7 @@ services:
 
   grafana:
     image: grafana/grafana:12.1.0
-    # Whoever reaches the port may look. Nobody can sign in: dashboards are files.
+    # Anonymous users have read-only access. Login is disabled, since dashboards are provisioned from files.
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer

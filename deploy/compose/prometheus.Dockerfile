@@ -1,4 +1,4 @@
-# Prometheus out of Debian's packages, for where its own image can't be pulled.
+# Builds Prometheus from Debian's packages, for use when the official image cannot be pulled.
 ARG BASE=hourglass-base:bookworm
 FROM ${BASE}
 RUN apt-get update && apt-get install -y --no-install-recommends prometheus && rm -rf /var/lib/apt/lists/*

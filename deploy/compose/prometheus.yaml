@@ -1,4 +1,4 @@
-# What Prometheus asks, and how often. The alerts are those of deploy/monitoring.
+# Prometheus scrape targets and intervals. The alert rules come from deploy/monitoring.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

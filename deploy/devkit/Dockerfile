@@ -1,7 +1,7 @@
-# One image for agents and aggregators; the command says which: hourglass agent run --config …
+# One image for both agents and aggregators. The command selects the role: hourglass agent run --config …
 FROM python:3.11-slim
 WORKDIR /app
-# Wheels too, if requirements.txt names any.
+# Also copy any local wheels that requirements.txt refers to.
 COPY requirements.txt *.whl ./
 RUN pip install --no-cache-dir --requirement requirements.txt
 COPY . .

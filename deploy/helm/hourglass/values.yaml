@@ -1,38 +1,39 @@
-# What this release runs: agent, signer or aggregator. One operator is one release, or two with a signer.
+# The program to run: agent, signer or aggregator. Each operator needs one release, or two with a separate signer.
 program: agent
 
-# Its settings, name for name those of docs/reference/configuration.md. The chart adds `journal` and `api`.
+# The program's settings, as documented in docs/reference/configuration.md. The chart adds `journal` and `api`.
 config: {}
 
-# Names of Secrets. Their files are in /etc/hourglass/secrets, where `config` may name them.
+# Names of Secrets to mount in /etc/hourglass/secrets. `config` can refer to the mounted files.
 secrets: []
 
-# For several aggregators: one Secret for each, all with the same file names. There are as many pods as Secrets, and each
-# finds the files of its own in /etc/hourglass/account. Two aggregators with one account would take each other's nonces.
+# To run several aggregators, list one Secret per aggregator, all with the same file names. The chart starts one pod per
+# Secret and provides that Secret's files in /etc/hourglass/account. Aggregators must not share an account, or their
+# nonces would conflict.
 accounts:
   secrets: []
   files: [account.json, account.password, bus.nk]
 
-# What the journal is kept on: a disk that one pod at a time can use, and no network file system.
+# The volume for the journal (slashing-protection database). Use a single-writer disk, not a network file system.
 journal:
   size: 1Gi
-  # Empty: the cluster's default.
+  # Leave empty to use the cluster's default storage class.
   storageClassName: ""
-  # ReadWriteOnce where the storage driver does not know ReadWriteOncePod.
+  # Use ReadWriteOnce if the storage driver does not support ReadWriteOncePod.
   accessMode: ReadWriteOncePod
 
 image:
-  # Empty: hourglass-agent, for a signer too, or hourglass-aggregator.
+  # Defaults to hourglass-agent for agents and signers, and to hourglass-aggregator for aggregators.
   repository: ""
-  # Empty: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
-  # sha256:…; counts before the tag.
+  # An image digest (sha256:…), which takes precedence over the tag.
   digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Kubernetes' own: variables of the container, and what it needs besides, such as a volume with workflows or a gRPC
-# performer beside the agent.
+# Standard Kubernetes fields for environment variables, extra volumes (for example with workflow code) and sidecars (for
+# example a gRPC performer).
 env: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -42,7 +43,7 @@ resources:
   requests: {cpu: 100m, memory: 256Mi}
   limits: {memory: 1Gi}
 
-# After SIGTERM, until it is killed. What is under way has 10 s of it.
+# The time between SIGTERM and SIGKILL. The node uses up to 10 s of this time to drain in-flight work.
 terminationGracePeriodSeconds: 30
 
 podAnnotations: {}
@@ -50,19 +51,20 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 
-# How many pods of this release may be missing while nodes are drained. With 0 an agent's node waits for you; null: no budget.
+# The number of this release's pods that may be unavailable during a node drain. With 0, draining an agent's node blocks
+# until you intervene. null disables the budget.
 podDisruptionBudget:
   maxUnavailable: 1
 
 networkPolicy:
   enabled: true
-  # Who may ask for state and metrics, or a signer for signatures: NetworkPolicyPeers. Empty: nobody.
+  # NetworkPolicyPeers that may read status and metrics, or request signatures from a signer. Empty denies all.
   from: []
-  # Where it may connect to: NetworkPolicyEgressRules. Empty: everywhere but to link-local addresses, where clouds hand out
-  # credentials to whoever asks.
+  # NetworkPolicyEgressRules. Empty allows all destinations except link-local addresses, where cloud metadata services
+  # expose credentials.
   egress: []
 
-# For the Prometheus operator.
+# A ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 15s

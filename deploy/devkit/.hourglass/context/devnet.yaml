@@ -1,4 +1,4 @@
-# What DevKit knows nothing of, for its context of the same name. `hourglass devkit` refuses a setting it does not know.
+# Hourglass settings that extend the DevKit context of the same name. `hourglass devkit` rejects unknown settings.
 
 # Operator sets that DevKit creates. A workflow's phases name the executors' set by its number.
 operatorSets:
@@ -9,16 +9,17 @@ operatorSets:
     curve_type: BN254
     strategies: ["0x8b29d91e67b013e855EaFe0ad704aC4Ab086a574"]
 
-# Who proposes and submits. The state machine lists these accounts; it trusts none of them. They need no stake, and are none
-# of the executors: DevKit registers an operator's one key for each of its sets, and EigenLayer takes a key once.
+# Aggregators propose and submit results. The state machine allowlists these accounts but does not trust them, and they
+# need no stake. An aggregator cannot also be an executor: DevKit registers the same key for each of an operator's sets,
+# and EigenLayer accepts a key only once.
 aggregator:
   operatorSetId: 0
   operators:
     - address: "0x14dC79964da2C08b23698B3D3cc7Ca32193d9955"
       socket: "aggregator:9000"
 
-# Who works the phases. `weight` counts only with `verifier: local`; EigenLayer's tables have the real stake, which
-# DevKit's context gives to the first two.
+# Executors are the operators that run the phases. `weight` applies only with `verifier: local`. Otherwise EigenLayer's
+# tables hold the real stake, which DevKit's context assigns to the first two executors.
 executor:
   operatorSetId: 1
   operators:
@@ -29,22 +30,23 @@ executor:
     - address: "0x9965507D1a55bcC2695C58ba16FB37d819B0A4dc"
       weight: 100
 
-# Plain tasks, as TaskMailbox takes them. An AVS that has its terms there already keeps them.
+# Configuration of TaskMailbox tasks. An AVS that is already configured in the TaskMailbox keeps its configuration.
 mailbox:
   taskSla: 120
   thresholdBps: 6667
 
 workflow:
-  # `eigenlayer`: certificates are judged by the verifiers that the context names, which the devnet must have (a fork).
-  # `local`: by an operator table of our own with the executors above, for a devnet without a fork.
+  # `eigenlayer`: verify certificates with the verifiers in DevKit's context. The devnet must be a fork that has them.
+  # `local`: verify against a standalone operator table of the executors above, for a devnet that is not a fork.
   verifier: eigenlayer
   modules: ["workflow.py:oracle"]
-  # NATS. Left out: `run` starts one on this machine.
+  # The NATS URL. If omitted, `run` starts a local server.
   # bus_url: nats://127.0.0.1:4222
   api_port: 9000
-  # What the handlers see of the environment.
+  # Environment variables for the handlers.
   environment: {}
-  # A performer that you have: a gRPC address or a container, as docs/operators/run-an-agent.md has it. It works plain
-  # tasks, too: take their handler, `answer`, out of workflow.py. Needs hourglass-workflow[local,grpc] in requirements.txt.
+  # An existing performer, given as a gRPC address or a container (see docs/operators/run-an-agent.md). To let the
+  # performer run TaskMailbox tasks, remove the `answer` handler from workflow.py. Requires
+  # hourglass-workflow[local,grpc] in requirements.txt.
   # performer:
   #   address: 127.0.0.1:8080

@@ -1,4 +1,4 @@
-# An agent without a key: it asks a signer, as signer-values.yaml has it.
+# An agent without keys, which requests signatures from the signer in signer-values.yaml.
 program: agent
 secrets: [agent-tls, bus-key]
 config:

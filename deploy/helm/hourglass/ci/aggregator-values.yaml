@@ -1,4 +1,4 @@
-# Two aggregators, each with an account and a key for the bus of its own.
+# Two aggregators, each with its own account and its own bus key.
 program: aggregator
 accounts: {secrets: [aggregator-1, aggregator-2]}
 secrets: [bus-authority]

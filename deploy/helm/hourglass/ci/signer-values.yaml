@@ -1,4 +1,4 @@
-# An operator's keys and journal in a pod of their own, best in a namespace of their own.
+# A signer, which keeps an operator's keys and journal in a separate pod, ideally in a separate namespace.
 program: signer
 secrets: [operator-keys, signer-tls]
 config:

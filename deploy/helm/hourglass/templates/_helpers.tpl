@@ -19,19 +19,19 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 
-{{- /* "true" where the journal is: with the keys. */}}
+{{- /* "true" if this release holds the signing keys, and therefore the journal. */}}
 {{- define "hourglass.keepsJournal" -}}
 {{- if or (eq .Values.program "signer") (and (eq .Values.program "agent") (not .Values.config.signer)) }}true{{ end }}
 {{- end }}
 
-{{- /* The port at which it is asked: a signer's own, or that of state and metrics. */}}
+{{- /* The service port: the listen port for a signer, otherwise the status and metrics port. */}}
 {{- define "hourglass.port" -}}
 {{- if eq .Values.program "signer" }}{{ dig "listen" "address" "" .Values.config | splitList ":" | last | default "0" }}
 {{- else }}9000
 {{- end }}
 {{- end }}
 
-{{- /* The node's file. As JSON, which is YAML too: toYaml leaves addresses without quotes, and Python reads them as numbers. */}}
+{{- /* The node's config file, as JSON (valid YAML). toYaml would leave addresses unquoted, and Python would parse them as numbers. */}}
 {{- define "hourglass.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- if include "hourglass.keepsJournal" . }}
@@ -43,11 +43,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- toPrettyJson $config }}
 {{- end }}
 
-{{- /* What the schema of the values cannot say. */}}
+{{- /* Validation rules that values.schema.json cannot express. */}}
 {{- define "hourglass.check" -}}
 {{- with .Values }}
 {{- if not .config }}
-{{- fail "`config` is empty: it takes the settings of the node, as docs/operators/kubernetes.md shows." }}
+{{- fail "`config` is empty: set it to the node's settings, as described in docs/operators/kubernetes.md." }}
 {{- end }}
 {{- if or (hasKey .config "journal") (hasKey .config "api") }}
 {{- fail "`config.journal` and `config.api` are set by the chart: leave them out." }}
@@ -56,13 +56,13 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- fail "`accounts` are for aggregators: an operator's key must never be used by two pods." }}
 {{- end }}
 {{- if and (eq .program "signer") (not (dig "listen" "address" "" .config)) }}
-{{- fail "A signer in a pod of its own is asked at `config.listen.address`, such as 0.0.0.0:7443." }}
+{{- fail "A signer in a separate pod needs `config.listen.address`, such as 0.0.0.0:7443." }}
 {{- end }}
 {{- if and .serviceMonitor.enabled (eq .program "signer") }}
 {{- fail "A signer has no metrics: turn `serviceMonitor` off." }}
 {{- end }}
 {{- if and .serviceMonitor.enabled .networkPolicy.enabled (not .networkPolicy.from) }}
-{{- fail "Prometheus could not get in: name its pods in `networkPolicy.from`." }}
+{{- fail "The network policy would block Prometheus: add its pods to `networkPolicy.from`." }}
 {{- end }}
 {{- end }}
 {{- end }}

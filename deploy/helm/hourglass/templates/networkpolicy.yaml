@@ -21,7 +21,7 @@ spec:
         - namespaceSelector: {}
         - ipBlock: {cidr: 0.0.0.0/0, except: [169.254.0.0/16]}
         - ipBlock: {cidr: "::/0", except: ["fe80::/10"]}
-    # A node's own name server may have a link-local address.
+    # Allow DNS, since a node-local DNS cache may have a link-local address.
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
     {{- end }}
 {{- end }}

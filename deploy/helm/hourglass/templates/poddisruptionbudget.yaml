@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "hourglass.labels" . | nindent 4 }}
 spec:
   maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable }}
-  # One that does not work is no reason to hold up a node.
+  # An unhealthy pod must not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "hourglass.selector" . | nindent 6 }}

@@ -5,7 +5,7 @@ metadata:
   labels: {{- include "hourglass.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # An aggregator that can't pay is not ready, and still serves its console.
+  # An aggregator without funds reports not ready, but its console must stay reachable.
   publishNotReadyAddresses: true
   selector: {{- include "hourglass.selector" . | nindent 4 }}
   ports:

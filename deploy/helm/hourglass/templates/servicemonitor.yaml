@@ -13,7 +13,7 @@ spec:
     - port: main
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
-      # By this name the alerts of deploy/monitoring know nodes; a job is called like the release otherwise.
+      # The alerts in deploy/monitoring select nodes by this job label, which would otherwise be the release name.
       relabelings:
         - {targetLabel: job, replacement: hourglass-{{ .Values.program }}s}
 {{- end }}

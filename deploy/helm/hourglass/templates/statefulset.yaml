@@ -1,7 +1,7 @@
 {{- $program := .Values.program }}
 {{- $accounts := .Values.accounts.secrets }}
 {{- $keepsJournal := include "hourglass.keepsJournal" . }}
-# A StatefulSet, since it starts a pod only when the one before it has ended: no key is ever used by two.
+# A StatefulSet starts a replacement pod only after the old pod has terminated, so two pods never use the same key.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -10,7 +10,7 @@ metadata:
 spec:
   serviceName: {{ .Release.Name }}
   replicas: {{ len $accounts | default 1 }}
-  # Otherwise a pod that cannot start would also keep out the update that mends it.
+  # Otherwise a pod that cannot start would block the update that fixes it.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   selector:
@@ -21,7 +21,8 @@ spec:
       annotations:
         checksum/config: {{ include "hourglass.config" . | sha256sum }}
         {{- if $keepsJournal }}
-        # Of Velero's file-system backups: they go by the pod, and ignore the claim's label.
+        # Exclude the journal from Velero's file-system backups, which read pod annotations and ignore the claim's
+        # label.
         backup.velero.io/backup-volumes-excludes: journal
         {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -153,7 +154,7 @@ spec:
         name: journal
         labels:
           {{- include "hourglass.selector" . | nindent 10 }}
-          # A journal that comes back from a backup has forgotten what was signed since.
+          # Never back up the journal: a restored journal lacks later signatures, which risks double-signing.
           velero.io/exclude-from-backup: "true"
       spec:
         accessModes: [{{ .Values.journal.accessMode }}]
