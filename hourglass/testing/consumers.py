@@ -26,7 +26,7 @@ Act = Callable[[DeliveredResult], object]
 
 @dataclass(slots=True)
 class StubConsumer:
-    """Mock consumer that calls a function once per result. An exception counts as a revert, so the delivery is retried."""
+    """Mock consumer that calls a function once per result. If the function raises, the delivery is retried."""
 
     act: Act
     phases: Sequence[Phase[Any]]

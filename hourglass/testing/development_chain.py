@@ -138,7 +138,7 @@ class DevelopmentChain:
                 await self.request("anvil_reorg", gap_depth, [])
 
     async def _blocks_from_tear(self, depth: int) -> int:
-        """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if the chain is intact."""
+        """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if there is none."""
         head = int(await self.request("eth_blockNumber"), 16)
         parent: str | None = None
         for number in range(max(0, head - depth - MINED_MEANWHILE), head + 1):

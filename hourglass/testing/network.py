@@ -635,7 +635,7 @@ def _check_named(
     stakes: Mapping[int, Sequence[int]],
     others: Mapping[int, Workflow],
 ) -> None:
-    """Reject unknown operator sets and operator indices, since a typo could make a test pass without testing anything."""
+    """Reject unknown operator sets and operators, since a typo could make a test pass without testing anything."""
     for number, members in stakes.items():
         if number not in sets:
             raise ValueError(f"`stakes` contains operator set {number}, but the workflow uses {sorted(sets)}")

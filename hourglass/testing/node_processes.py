@@ -26,7 +26,7 @@ LAST_WORDS = 2_000
 
 @dataclass(slots=True)
 class NodeProcess:
-    """A node subprocess. The node is killed when the parent process exits, and does not receive the terminal's Ctrl-C."""
+    """A node subprocess that is killed when the parent process exits and does not receive the terminal's Ctrl-C."""
 
     name: str
     arguments: tuple[str, ...]

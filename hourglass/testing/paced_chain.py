@@ -1,4 +1,4 @@
-"""Fake chain that produces blocks at a fixed interval of event loop time, for testing and benchmarking chain followers."""
+"""Fake chain that produces blocks at a fixed event loop interval, for chain followers' tests and benchmarks."""
 
 import asyncio
 from collections import Counter

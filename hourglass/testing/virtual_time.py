@@ -114,7 +114,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
 
 
 def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
-    """Run the function and resolve the future. Like a real thread, the function runs even if the future was cancelled."""
+    """Run the function and resolve the future. Like a thread, the function runs even if the future is cancelled."""
     try:
         outcome = func(*args)
     except Exception as error:

@@ -68,7 +68,7 @@ async def test_a_test_cannot_play_a_contract_that_gets_nothing_or_one_that_has_t
     async def feed(result: DeliveredResult) -> None: ...
 
     for consumers, complaint in (
-        ({OTHER: print}, "no phase has it as `deliver_to`"),
+        ({OTHER: print}, "no phase has that address as `deliver_to`"),
         ({FEED: feed}, "`def`"),
     ):
         with pytest.raises(ValueError, match=complaint):

@@ -341,10 +341,10 @@ async def test_a_test_that_waits_in_vain_is_told_where_the_execution_stands_and_
 @pytest.mark.parametrize(
     ("named", "complaint"),
     [
-        ({"stakes": {3: (1, 1)}}, r"names operator set 3, but the workflow uses \[1, 2\]"),
+        ({"stakes": {3: (1, 1)}}, r"contains operator set 3, but the workflow uses \[1, 2\]"),
         ({"stakes": {1: (1,)}}, "has 1 weights for 2 operators"),
         ({"stakes": {1: (1, 0), 2: (1, 0)}}, "operator 1 has no stake in any operator set"),
-        ({"others": {2: LYING}}, "names operator 2, but they are numbered 0 to 1"),
+        ({"others": {2: LYING}}, "contains operator 2, but operators are numbered 0 to 1"),
     ],
 )
 async def test_a_test_cannot_name_operators_that_there_are_not(named: Any, complaint: str) -> None:

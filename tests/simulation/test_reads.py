@@ -99,7 +99,7 @@ async def test_a_handler_alone_reads_what_its_test_plays() -> None:
     context = context_for(holdings, chain=CHAIN, block=9, time=77)
     assert await holdings.handler(context) == [9, 5, 10**18, 8]
     assert context.chain.time == 77
-    with pytest.raises(ContractError, match="it refuses"):
+    with pytest.raises(ContractError, match="the call reverted"):
         await context.chain.call(TOKEN, "balanceOf(address)(uint256)", BOB)
     with pytest.raises(ContractError, match="returned nothing"):
         await context.chain.call(ALICE, "balanceOf(address)(uint256)", BOB)

@@ -232,7 +232,7 @@ class MemoryBus:
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
     async def remembers_since(self, stream: str) -> float | None:
-        """Return the stream's creation time. The fake never evicts messages, so its history is complete from then on."""
+        """Return the stream's creation time. The fake never evicts messages, so its history starts at that time."""
         await self._until(self._is_linked)
         stored_stream = self.hub.streams.get(stream)
         return None if stored_stream is None else stored_stream.since

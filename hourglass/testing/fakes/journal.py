@@ -12,7 +12,7 @@ from messages.types import Attestation, Observation
 
 @dataclass(slots=True)
 class MemoryJournal:
-    """An in-memory `SlotJournal`. A test can pass the same instance to a restarted node to simulate a persistent disk."""
+    """An in-memory `SlotJournal`. Pass the same instance to a restarted node to simulate a persistent disk."""
 
     _attestations: dict[ObservationSlot, dict[Round, JournalEntry]] = field(default_factory=dict)
     _observations: dict[ObservationSlot, Observation] = field(default_factory=dict)

@@ -104,7 +104,7 @@ def test_who_is_busy_for_ever_is_told_so() -> None:
         while True:
             await asyncio.sleep(0)
 
-    with pytest.raises(DeadlockError, match="never waits"):
+    with pytest.raises(DeadlockError, match="spinning without letting virtual time advance"):
         run_simulated(main, seed=1)
 
 

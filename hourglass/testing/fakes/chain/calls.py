@@ -428,7 +428,7 @@ def contract_accepts(contract: MemoryContract | None, digest: Digest, signature:
 
 
 def played_approval(digest: Digest, signer: Address) -> bytes:
-    """Build a mock approval signature for an account without using its key. Only the fake chain accepts the signature."""
+    """Build a mock approval signature for an account without its key. Only the fake chain accepts the signature."""
     return bytes(signer) + digest.ljust(SIGNATURE_BYTES - len(signer), b"\xff")
 
 

@@ -161,7 +161,7 @@ class Ledger:
     # ── State changes ─────────────────────────────────────────────────────────────────────────────────
 
     def send(self, call: Call, account: SigningAccount, ahead: int = 0) -> TxHash:
-        """Submit the account's next transaction with sufficient gas and fees. `ahead` is the number of nonces to skip."""
+        """Submit the account's next transaction with sufficient gas and fees, skipping `ahead` nonces."""
         nonce = self.next_nonce(account.address) + ahead
         return self.submit(call, TransactionPlan(nonce, ENOUGH_GAS, ENOUGH_FEE_WEI, BASE_FEE_WEI), account)
 

@@ -54,7 +54,7 @@ def report_on(
     phase_index: PhaseIndex,
     result: bytes,
 ) -> bytes:
-    """Encode a report for the given result without verifying the result. Raises RevertedError if there is no consumer."""
+    """Encode a report without verifying the given result. Raises RevertedError if there is no consumer."""
     execution = state.executions[execution_id]
     workflow = state.workflows[execution.workflow_id]
     consumer = consumers.get((execution.workflow_id, phase_index, chain_id))

@@ -226,7 +226,7 @@ def verified_weights(
 def require_quorum(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> None:
-    """Raise RevertedError unless signed stake meets the threshold for every weight type and is positive for the first."""
+    """Raise RevertedError unless signed stake meets the threshold in each weight type and is positive in the first."""
     if signed[0] == 0:
         raise refusal("NoStakeSigned")
     for column, (signed_weight, total_weight) in enumerate(zip(signed, total, strict=True)):
