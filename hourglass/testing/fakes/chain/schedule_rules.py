@@ -288,10 +288,10 @@ class ScheduleCall:
 
     def _spend(self, amount: int) -> None:
         record, today = self._own, self.progress.now // DAY_S
-        wanted = amount + (record.spent_wei if record.spent_on == today else 0)
-        if wanted > record.limits.per_day_wei:
-            raise refusal("DailyLimitReached", record.limits.per_day_wei, wanted)
-        self._keep(spent_on=today, spent_wei=wanted)
+        total_today = amount + (record.spent_wei if record.spent_on == today else 0)
+        if total_today > record.limits.per_day_wei:
+            raise refusal("DailyLimitReached", record.limits.per_day_wei, total_today)
+        self._keep(spent_on=today, spent_wei=total_today)
 
     @property
     def _all(self) -> Mapping[Address, KeptSchedule]:
