@@ -85,7 +85,7 @@ class LocalChain:
         while (receipt := await self.rpc.request("eth_getTransactionReceipt", tx_hash)) is None:
             await asyncio.sleep(POLL_S)
         if receipt["status"] != "0x1":
-            raise ContractError(f"{to} refuses {function or 'ether'}")
+            raise ContractError(f"the transaction to {to} reverted: {function or 'ether transfer'}")
 
     async def call(self, to: Address, function: str, *arguments: Any) -> Any:
         """Call a contract function at the latest block, without sending a transaction.
