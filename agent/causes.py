@@ -6,26 +6,31 @@ only thing between an invented event and a signature.
 
 from dataclasses import dataclass, field
 
-from agent.checks import Objection
-from agent.starting_event_checks import StartingEvents
+from agent.checks import Rejection
+from agent.starting_event_checks import StartingEventChecks
 from agent.verification.pipeline import Origin
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.port import Chain, ExecutionView
-from hourglass.chain.starting_event import found_on
+from hourglass.chain.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
-from hourglass.workflow.starting_event import StartingEvent, event_in, is_result, whole_payload
+from hourglass.workflow.starting_event import (
+    StartingEvent,
+    decode_event_payload,
+    encode_full_event_payload,
+    is_result,
+)
 
 MAX_EXECUTIONS = 1_024
 """Maximum number of executions whose verified cause is cached. An evicted execution is verified again."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Cause:
+class _VerifiedCause:
     """The cached result of successfully verifying an execution's cause."""
 
     head: tuple[BlockNumber, ChainTime] | None
@@ -43,41 +48,45 @@ class CauseChecks:
     chain: Chain
     authorization: Authorization
     confirmations: int
-    _events: StartingEvents = field(init=False)
-    _verified: BoundedCache[tuple[ExecutionId, bool], _Cause] = field(
+    _events: StartingEventChecks = field(init=False)
+    _verified: BoundedCache[tuple[ExecutionId, bool], _VerifiedCause] = field(
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
 
     def __post_init__(self) -> None:
-        self._events = StartingEvents(self.chain)
+        self._events = StartingEventChecks(self.chain)
 
-    async def check(self, origin: Origin) -> bytes | Objection | None:
+    async def check(self, origin: Origin) -> bytes | Rejection | None:
         """Implement `PipelineIO.check_cause`. Raises ChainError."""
         if origin.kind is ContractKind.TASK:
-            if origin.payload is None or event_in(origin.payload) is None:
+            if origin.payload is None or decode_event_payload(origin.payload) is None:
                 return None
-            return Objection(
+            return Rejection(
                 Reason.EVENT_UNSEEN,
                 "The task's payload refers to an event, but schedules never create TaskMailbox tasks.",
             )
         key = origin.execution_id, origin.is_stream
-        cause: _Cause | Objection | None = self._verified.get(key)
-        if not isinstance(cause, _Cause) or cause.head not in (None, origin.head):
+        cause: _VerifiedCause | Rejection | None = self._verified.get(key)
+        if not isinstance(cause, _VerifiedCause) or cause.head not in (None, origin.head):
             cause = await self._verify(origin)
-            if isinstance(cause, Objection):
+            if isinstance(cause, Rejection):
                 return cause
             self._verified.put_newest(key, cause)
         return cause.payload
 
-    async def _verify(self, origin: Origin) -> _Cause | Objection:
-        if origin.payload is not None and event_in(origin.payload) is None and not origin.is_stream:
-            return _Cause(None)
-        execution, workflow = await self._execution(origin.execution_id)
+    async def _verify(self, origin: Origin) -> _VerifiedCause | Rejection:
+        if (
+            origin.payload is not None
+            and decode_event_payload(origin.payload) is None
+            and not origin.is_stream
+        ):
+            return _VerifiedCause(None)
+        execution, workflow = await self._read_execution(origin.execution_id)
         creator = workflow.creator
         started_by_creator = execution.initiator == creator
-        claimed_event = event_in(execution.payload)
-        event = None if claimed_event is None else await self._find(claimed_event, origin)
-        if isinstance(event, Objection):
+        claimed_event = decode_event_payload(execution.payload)
+        event = None if claimed_event is None else await self._find_event(claimed_event, origin)
+        if isinstance(event, Rejection):
             return event
         if event is not None and is_result(event.topics) and not started_by_creator:
             upstream = await self.authorization.unauthorized_cause(creator, event)
@@ -88,10 +97,12 @@ class CauseChecks:
         if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):
             return self._unauthorized("The stream", execution)
         if claimed_event is None or event is None:
-            return _Cause(None if started_by_creator or not origin.is_stream else origin.head)
-        return _Cause(origin.head, whole_payload(event) if claimed_event.is_by_hash else None)
+            return _VerifiedCause(None if started_by_creator or not origin.is_stream else origin.head)
+        return _VerifiedCause(
+            origin.head, encode_full_event_payload(event) if claimed_event.is_by_hash else None
+        )
 
-    async def _execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, RegisteredWorkflow]:
+    async def _read_execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, RegisteredWorkflow]:
         """Return the execution and its workflow."""
         execution = await self.chain.execution(execution_id)
         workflow = None if execution is None else await self.chain.workflow(execution.workflow_id)
@@ -99,24 +110,24 @@ class CauseChecks:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         return execution, workflow
 
-    async def _find(self, event: StartingEvent, origin: Origin) -> StartingEvent | Objection:
+    async def _find_event(self, event: StartingEvent, origin: Origin) -> StartingEvent | Rejection:
         """Return the full event if it exists on-chain, has enough confirmations and is valid for its schedule."""
-        found = await found_on(self.chain, event)
+        found = await find_starting_event(self.chain, event)
         if found is None:
             where = f"log {event.index} of transaction 0x{event.transaction_hash.hex()}"
             emitter_text = "" if event.is_by_hash else f" of {event.emitter}"
-            return Objection(
+            return Rejection(
                 Reason.EVENT_UNSEEN, f"The execution refers to {where}{emitter_text}, which was not found."
             )
         (full_event, block), (head, _time) = found, origin.head
         if head < block + self.confirmations:
             detail = f"The event is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
-            return Objection(Reason.EVENT_UNSEEN, detail)
+            return Rejection(Reason.EVENT_UNSEEN, detail)
         return await self._events.check(origin.execution_id, event, block, head) or full_event
 
-    def _unauthorized(self, subject: str, execution: ExecutionView) -> Objection:
+    def _unauthorized(self, subject: str, execution: ExecutionView) -> Rejection:
         detail = f"{subject} was started by {execution.initiator}."
         lacks_accounts_contract = self.authorization.accounts is None
-        return Objection(
+        return Rejection(
             Reason.STARTERS_UNKNOWN if lacks_accounts_contract else Reason.START_UNAUTHORIZED, detail
         )

@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from agent.read_point import ReadPoint
 from hourglass.chain.block_time import first_block_since, require_block
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -24,20 +24,20 @@ MAX_BYTES = 1_048_576
 """Maximum total number of bytes that one handler call may read."""
 MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
 """An event query may span up to either limit. Age is measured by block timestamps, so all operators agree."""
-AT_ONCE = 8
+MAX_CONCURRENT_READS = 8
 """Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""
-PAUSE_S = 0.5
-PATIENCE_S = 12.0
+RETRY_INTERVAL_S = 0.5
+RETRY_TIMEOUT_S = 12.0
 """How long to retry an endpoint that is unreachable, or that rejects a read although it has the block. One URL may be a
 load balancer in front of several nodes, some of which lag.
 """
-KEPT_STATES = 100
+STATE_RETENTION_BLOCKS = 100
 """If an endpoint rejects a read at a block older than this, its state is assumed pruned. Most nodes keep 128 blocks."""
 
 T = TypeVar("T")
 
 
-def seen(log: ChainLog) -> SeenEvent:
+def to_seen_event(log: ChainLog) -> SeenEvent:
     """Convert a chain log to the event type that handlers receive."""
     return SeenEvent(log.emitter, log.topics, log.data, log.block, log.log_index, log.tx_hash)
 
@@ -51,7 +51,7 @@ class ChainReads:
     reads: int = 0
     bytes_read: int = 0
     _header: Block | None = None
-    _turn: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(AT_ONCE))
+    _semaphore: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
@@ -68,7 +68,7 @@ class ChainReads:
     ) -> tuple[SeenEvent, ...]:
         """Return the contract's matching events from the last `blocks` blocks, up to the pinned block."""
         found = await self._read(partial(self._logs, emitter, tuple(topics), blocks))
-        return tuple(map(seen, found))
+        return tuple(map(to_seen_event, found))
 
     async def blocks_within(self, seconds: int) -> int:
         """Count the blocks, up to and including the pinned block, that are at most `seconds` older than it."""
@@ -76,7 +76,7 @@ class ChainReads:
 
     async def _blocks_within(self, seconds: int, last: Block) -> int:
         first = await first_block_since(self.point.chain, last, last.timestamp - seconds)
-        await self._check(last)
+        await self._require_canonical(last)
         return last.number - first + 1
 
     async def _logs(
@@ -93,11 +93,11 @@ class ChainReads:
                 )
         read = partial(self.point.chain.logs_matching, emitter, topics)
         found: list[ChainLog] = []
-        async for _, logs in in_ranges(read, first, last.number, size=wide_ranges()):
+        async for _, logs in read_in_ranges(read, first, last.number, size=wide_ranges()):
             self._count_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
             found += logs
         # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
-        await self._check(last)
+        await self._require_canonical(last)
         return found
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
@@ -108,8 +108,8 @@ class ChainReads:
             raise ChainReadError(
                 Reason.TOO_MANY_READS, f"The handler exceeded the limit of {MAX_READS} chain reads per call."
             )
-        async with self._turn:
-            return await self._patiently(read)
+        async with self._semaphore:
+            return await self._read_with_retries(read)
 
     def _count_bytes(self, size: int) -> None:
         self.bytes_read += size
@@ -119,7 +119,7 @@ class ChainReads:
                 f"The handler exceeded the limit of {MAX_BYTES} bytes of chain reads per call.",
             )
 
-    async def _patiently(self, read: Callable[[Block], Awaitable[T]]) -> T:
+    async def _read_with_retries(self, read: Callable[[Block], Awaitable[T]]) -> T:
         failed = ChainError(Reason.CHAIN_UNREACHABLE, "The RPC endpoint did not respond in time.")
         loop = asyncio.get_running_loop()
         retry_until = self.until
@@ -133,11 +133,11 @@ class ChainReads:
                     except ChainError as error:
                         failed = error
                     if failed.reason is not Reason.ENDPOINT_LAGS:
-                        await self._check_state(failed)
-                        retry_until = min(retry_until, loop.time() + PATIENCE_S)
-                        if loop.time() + PAUSE_S > retry_until:
+                        await self._require_state_available(failed)
+                        retry_until = min(retry_until, loop.time() + RETRY_TIMEOUT_S)
+                        if loop.time() + RETRY_INTERVAL_S > retry_until:
                             break
-                    await asyncio.sleep(PAUSE_S)
+                    await asyncio.sleep(RETRY_INTERVAL_S)
         except TimeoutError:
             pass
         raise ChainReadError(failed.reason, failed.detail) from failed
@@ -152,7 +152,7 @@ class ChainReads:
                     Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {at.block} yet."
                 )
             if found.timestamp != at.time:
-                raise _replaced(at.block)
+                raise _block_replaced_error(at.block)
             if confirmations and await chain.block(BlockNumber(at.block + confirmations)) is None:
                 raise ChainError(
                     Reason.ENDPOINT_LAGS, f"Block {at.block} does not have {confirmations} confirmations yet."
@@ -160,25 +160,25 @@ class ChainReads:
             self._header = found
         return self._header
 
-    async def _check(self, block: Block) -> None:
+    async def _require_canonical(self, block: Block) -> None:
         """Raise ChainReadError if a reorg has replaced the block."""
         found = await self.point.chain.block(block.number)
         if found is not None and found.hash != block.hash:
-            raise _replaced(block.number)
+            raise _block_replaced_error(block.number)
 
-    async def _check_state(self, failed: ChainError) -> None:
+    async def _require_state_available(self, failed: ChainError) -> None:
         """Raise ChainReadError if a retry cannot succeed, because the block was reorged out or its state was pruned."""
         if self._header is None or failed.reason is not Reason.ENDPOINT_REFUSED:
             return
         try:
-            await self._check(self._header)
+            await self._require_canonical(self._header)
             age = (await self.point.chain.head()).number - self._header.number
         except ChainError:
             return
-        if age > KEPT_STATES:
+        if age > STATE_RETENTION_BLOCKS:
             detail = f"The handler reads at block {self._header.number}, {age} blocks ago. {failed.detail}"
             raise ChainReadError(Reason.STATE_UNAVAILABLE, detail) from failed
 
 
-def _replaced(number: BlockNumber) -> ChainReadError:
+def _block_replaced_error(number: BlockNumber) -> ChainReadError:
     return ChainReadError(Reason.BLOCK_REPLACED, f"Block {number} was replaced by a reorg.")

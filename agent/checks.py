@@ -12,14 +12,14 @@ operation.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from hourglass.certificate.certification import AnyTable, key_in
+from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.digests import (
     SignedObservation,
     inputs_hash,
 )
 from hourglass.certificate.ecdsa import is_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
@@ -40,7 +40,12 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, HANDLER_ROUNDS_AHEAD, can_go_ahead, round_name
+from hourglass.workflow.speculation import (
+    FIRST_SPECULATIVE_ROUND,
+    SPECULATIVE_HANDLER_ROUNDS,
+    can_run_speculatively,
+    round_name,
+)
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import (
     PhaseRequest,
@@ -54,9 +59,9 @@ from messages.types import (
 
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
 
-MAX_DETAIL = 256
+MAX_DETAIL_LENGTH = 256
 """Maximum length of a refusal's detail text, in characters."""
-KEPT_END = 60
+DETAIL_TAIL_LENGTH = 60
 """Number of trailing characters preserved when a detail is truncated. An exception's file and line appear there."""
 
 
@@ -80,12 +85,12 @@ class Identity:
     """The `Deliveries` contract, if configured. Required for phases that wait for a delivery to a consumer contract."""
     public_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
     """The operator's public keys by operator set and curve, if known. See `OperatorSigner.public_keys`."""
-    is_committed: bool = False
+    is_committed_to_judge: bool = False
     """The value of the `committed_to_judge` setting."""
 
 
 @dataclass(frozen=True, slots=True)
-class Objection:
+class Rejection:
     """The reason why the agent rejected a message or could not complete a step."""
 
     reason: Reason
@@ -93,16 +98,18 @@ class Objection:
     advice: str = field(default="", compare=False)
     """A remedy for the operator's log, if there is a more specific one than the reason code's default advice."""
 
-    def refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
+    def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
         detail = without_secrets(self.detail)
-        if len(detail) > MAX_DETAIL:
-            detail = f"{detail[: MAX_DETAIL - KEPT_END - 3]} … {detail[-KEPT_END:]}"
+        if len(detail) > MAX_DETAIL_LENGTH:
+            detail = (
+                f"{detail[: MAX_DETAIL_LENGTH - DETAIL_TAIL_LENGTH - 3]} … {detail[-DETAIL_TAIL_LENGTH:]}"
+            )
         return Refusal(slot, operator_set, operator, self.reason.code, detail)
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
+class ChainSnapshot:
     """The chain state against which a message is verified: the phase's state, operator table and definition."""
 
     view: PhaseView
@@ -110,7 +117,7 @@ class Evidence:
     phase: PhaseDefinition
     payload: bytes | None = None
     """The payload with the full event data. Replaces the request's payload if that contains only the data's hash."""
-    known_s: float = 0.0
+    open_for_s: float = 0.0
     """Seconds since this node first saw the slot open, measured by the local clock."""
     clock: float = 0.0
     """The `TickClock` time at which this snapshot was read. If 0, ticks follow the latest block's timestamp."""
@@ -123,7 +130,7 @@ class Evidence:
     that has committed to the judge."""
 
     @property
-    def is_ahead(self) -> bool:
+    def is_speculative(self) -> bool:
         """True if the phase has not started on-chain yet and is being executed speculatively."""
         return self.execution_start is not None
 
@@ -143,7 +150,7 @@ class Evidence:
 
 
 @dataclass(frozen=True, slots=True)
-class ReportEvidence:
+class ReportSnapshot:
     """A cross-chain report as read from the `Reports` contract, for a result that has the required confirmations."""
 
     table: AnyTable
@@ -154,67 +161,69 @@ class ReportEvidence:
     head: tuple[BlockNumber, ChainTime]
 
 
-def unless(holds: bool, reason: Reason, detail: str = "") -> Objection | None:
+def reject_unless(holds: bool, reason: Reason, detail: str = "") -> Rejection | None:
     """Return a rejection with the given reason and detail if `holds` is false.
 
     The detail is built even when the rule passes. On the per-request path, use an `if` statement for details that need
     formatting.
     """
-    return None if holds else Objection(reason, detail)
+    return None if holds else Rejection(reason, detail)
 
 
-def check_address(slot: ObservationSlot | Slot, identity: Identity) -> Objection | None:
+def check_address(slot: ObservationSlot | Slot, identity: Identity) -> Rejection | None:
     """Check that the slot belongs to this agent's chain and contract. Needs no chain read."""
     if slot.chain_id != identity.chain_id:
-        return Objection(
+        return Rejection(
             Reason.WRONG_CHAIN,
             f"The message is for chain {slot.chain_id}, but this agent serves chain {identity.chain_id}.",
         )
     contracts = {ContractKind.TASK: identity.mailbox, ContractKind.REPORT: identity.reports}
     expected_contract = contracts.get(slot.kind, identity.state_machine)
     if slot.state_machine != expected_contract:
-        return Objection(Reason.WRONG_CONTRACT, f"The message is for contract {slot.state_machine}.")
+        return Rejection(Reason.WRONG_CONTRACT, f"The message is for contract {slot.state_machine}.")
     return None
 
 
-def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None:
+def check_phase(message: AggregatorMessage, view: PhaseView) -> Rejection | None:
     """Check that the phase attempt is open on-chain, with the operator set and inputs that the message claims."""
     attempt = message.slot.attempt
     if view.status is PhaseStatus.PENDING or attempt > view.attempt:
         detail = f"Attempt {attempt} has not started as of block {view.block}."
-        return Objection(Reason.UNKNOWN_EXECUTION, detail)
+        return Rejection(Reason.UNKNOWN_EXECUTION, detail)
     if message.operator_set != view.operator_set:
         detail = f"The phase's on-chain operator set is {view.operator_set}."
-        return Objection(Reason.WRONG_OPERATOR_SET, detail)
+        return Rejection(Reason.WRONG_OPERATOR_SET, detail)
     if view.execution_status is not ExecutionStatus.RUNNING or view.status is not PhaseStatus.ACTIVE:
         detail = f"The phase is {view.status.name} and its execution is {view.execution_status.name}."
-        return Objection(Reason.PHASE_NOT_OPEN, detail)
+        return Rejection(Reason.PHASE_NOT_OPEN, detail)
     if view.as_of > view.deadline:
-        return Objection(
+        return Rejection(
             Reason.DEADLINE_PASSED, f"The deadline was {view.deadline}; the chain time is {view.as_of}."
         )
     if attempt != view.attempt:
-        return Objection(
+        return Rejection(
             Reason.WRONG_ATTEMPT,
             f"The message is for attempt {attempt}; the chain is at attempt {view.attempt}.",
         )
-    return unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
+    return reject_unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
 
 
-def check_request(request: PhaseRequest, snapshot: Evidence, identity: Identity) -> Objection | None:
+def check_request(request: PhaseRequest, snapshot: ChainSnapshot, identity: Identity) -> Rejection | None:
     """Apply all rules that a request must pass before the handler runs."""
     view = snapshot.view
     return (
         check_phase(request, view)
-        or check_depth(request.slot, snapshot, identity)
-        or check_ahead(snapshot, request.dependency_results)
-        or unless(
-            not snapshot.is_ahead or speculative_round(request) in HANDLER_ROUNDS_AHEAD,
+        or check_confirmations(request.slot, snapshot, identity)
+        or check_speculation(snapshot, request.dependency_results)
+        or reject_unless(
+            not snapshot.is_speculative or speculative_round(request) in SPECULATIVE_HANDLER_ROUNDS,
             Reason.WRONG_ROUND,
             "The requested round is not a valid speculative round for a handler result.",
         )
-        or unless(request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP)
-        or unless(
+        or reject_unless(
+            request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP
+        )
+        or reject_unless(
             inputs_hash(request.payload, request.dependency_results, request.trigger_data)
             == view.inputs_hash,
             Reason.INPUTS_MISMATCH,
@@ -227,10 +236,12 @@ def check_request(request: PhaseRequest, snapshot: Evidence, identity: Identity)
 
 def speculative_round(request: PhaseRequest) -> Round:
     """Return the round that a speculative request asks for. The request names it, so all operators use the same."""
-    return FIRST_ROUND_AHEAD if request.round is None else request.round
+    return FIRST_SPECULATIVE_ROUND if request.round is None else request.round
 
 
-def check_depth(slot: ObservationSlot | Slot, snapshot: Evidence, identity: Identity) -> Objection | None:
+def check_confirmations(
+    slot: ObservationSlot | Slot, snapshot: ChainSnapshot, identity: Identity
+) -> Rejection | None:
     """Require `chain.confirmations` blocks on top of the attempt's start.
 
     A speculative phase counts from the latest real start among the phases that it builds on. The mailbox does not
@@ -245,68 +256,68 @@ def check_depth(slot: ObservationSlot | Slot, snapshot: Evidence, identity: Iden
         f"The attempt started in block {view.started_block} and needs {identity.confirmations} confirmations; the "
         f"head is {view.block}."
     )
-    return Objection(Reason.PHASE_NOT_OPEN, detail)
+    return Rejection(Reason.PHASE_NOT_OPEN, detail)
 
 
-def check_ahead(
-    snapshot: Evidence, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
-) -> Objection | None:
+def check_speculation(
+    snapshot: ChainSnapshot, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
+) -> Rejection | None:
     """Reject speculative execution of a phase that is not eligible for it."""
-    if not snapshot.is_ahead or can_go_ahead(snapshot.phase, results):
+    if not snapshot.is_speculative or can_run_speculatively(snapshot.phase, results):
         return None
-    return Objection(
+    return Rejection(
         Reason.NOT_AHEAD, "The phase's result depends on more than the results of earlier phases."
     )
 
 
-def check_tick(tick: Tick, snapshot: Evidence) -> Objection | None:
+def check_tick(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
     """Check that the tick is due and its window has not closed. Tick 0 denotes the whole phase and always passes."""
     if tick == 0:
         return None
     if not PLANS[snapshot.view.phase_type].ticks:
-        return Objection(
+        return Rejection(
             Reason.WRONG_TICK,
             f"Tick {tick} was requested, but {snapshot.view.phase_type.name} phases have no ticks.",
         )
     schedule, now = snapshot.schedule, snapshot.tick_time
     if tick > schedule.ticks or now + TOLERANCE_S < schedule.due(tick):
-        return Objection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
+        return Rejection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
     # Close the window by block time, not by the local clock. Agents of earlier releases sign a tick only once a block
     # shows that it is due, and they may be unable to reach a quorum without the other operators.
-    return unless(
+    return reject_unless(
         snapshot.view.as_of < schedule.closes(tick) + TOLERANCE_S,
         Reason.TICK_MISSED,
         f"The window of tick {tick} closed at {schedule.closes(tick)}.",
     )
 
 
-def check_membership(table: AnyTable, identity: Identity) -> Objection | None:
+def check_membership(table: AnyTable, identity: Identity) -> Rejection | None:
     """Check that the operator is in the operator table, and is registered with the key that it signs with."""
     if table.index_of(identity.operator) is None:
-        return Objection(
+        return Rejection(
             Reason.NOT_A_MEMBER,
             f"{identity.operator} is not in set {table.operator_set} at {table.reference_timestamp}.",
         )
-    registered = key_in(table, identity.operator)
+    registered = registered_key(table, identity.operator)
     if identity.public_keys.get((table.operator_set, table.curve), registered) == registered:
         return None
     detail = (
         f"Operator set {table.operator_set} has key 0x{registered.hex()} registered for {identity.operator}."
     )
-    return Objection(Reason.KEY_UNREGISTERED, detail)
+    return Rejection(Reason.KEY_UNREGISTERED, detail)
 
 
-def check_report(request: ReportRequest, snapshot: ReportEvidence, identity: Identity) -> Objection | None:
+def check_report(request: ReportRequest, snapshot: ReportSnapshot, identity: Identity) -> Rejection | None:
     """Check everything that must hold before a report is signed."""
     size = len(snapshot.signable.get(request.slot.execution_id, b""))
     return (
         check_membership(snapshot.table, identity)
-        or unless(
+        or reject_unless(
             request.slot.execution_id in snapshot.signable,
             Reason.RESULT_NOT_FINAL,
             "The slot belongs to another report: the consumer or starter changed, or the expiry is not permitted.",
         )
-        or unless(
+        or reject_unless(
             size <= request.slot.kind.max_result_bytes,
             Reason.RESULT_TOO_LARGE,
             f"The report has {size} bytes.",
@@ -314,15 +325,15 @@ def check_report(request: ReportRequest, snapshot: ReportEvidence, identity: Ide
     )
 
 
-def check_proposal(proposal: Proposal, snapshot: Evidence, identity: Identity) -> Objection | None:
+def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identity) -> Rejection | None:
     """Apply all rules that a proposal must pass before its observations are reduced."""
     view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
-        or check_depth(slot, snapshot, identity)
-        or check_ahead(snapshot)
+        or check_confirmations(slot, snapshot, identity)
+        or check_speculation(snapshot)
         or check_membership(snapshot.table, identity)
-        or unless(
+        or reject_unless(
             PLANS[view.phase_type].observes and PLANS[view.phase_type].ticks == (slot.tick != 0),
             Reason.WRONG_ROUND,
             "This phase or tick does not accept proposals.",
@@ -335,41 +346,41 @@ def check_proposal(proposal: Proposal, snapshot: Evidence, identity: Identity) -
     )
 
 
-def check_round(slot: Slot, snapshot: Evidence) -> Objection | None:
+def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
     """Reject a round that is too far in the future, by chain time or local time, whichever is further along."""
     view = snapshot.view
-    if snapshot.is_ahead:
+    if snapshot.is_speculative:
         # Each aggregator has exactly one speculative round.
-        is_speculative_round = 0 <= slot.round - FIRST_ROUND_AHEAD < len(view.aggregators)
-        return unless(is_speculative_round, Reason.WRONG_ROUND, "The chain has not started the phase.")
+        is_speculative_round = 0 <= slot.round - FIRST_SPECULATIVE_ROUND < len(view.aggregators)
+        return reject_unless(is_speculative_round, Reason.WRONG_ROUND, "The chain has not started the phase.")
     elapsed_s: float
     if slot.tick == 0:
         elapsed_s, length_s = view.as_of - view.started_at, view.deadline - view.started_at
     else:
         elapsed_s = snapshot.tick_time - snapshot.schedule.due(slot.tick)
         length_s = snapshot.schedule.interval_s
-    current = round_at(max(snapshot.known_s, elapsed_s), length_s)
-    return unless(
+    current = round_at(max(snapshot.open_for_s, elapsed_s), length_s)
+    return reject_unless(
         slot.round <= current + ROUND_LOOK_AHEAD,
         Reason.WRONG_ROUND,
         f"The proposal is for {round_name(slot.round)}; the current round is {current}.",
     )
 
 
-def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Objection | None:
+def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Rejection | None:
     """Check that the proposal is signed by the round's leader, the only aggregator that may propose in that round."""
     if not view.aggregators:
-        return Objection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
+        return Rejection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
     slot = proposal.slot
     expected = proposer(view.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
-    return unless(
+    return reject_unless(
         recover_signer(digest_of(proposal), proposal.signature) == expected == proposal.aggregator,
         Reason.WRONG_PROPOSER,
         f"The proposer of {round_name(slot.round)} is {expected}.",
     )
 
 
-def _check_observations(proposal: Proposal, table: AnyTable) -> Objection | None:
+def _check_observations(proposal: Proposal, table: AnyTable) -> Rejection | None:
     seen: set[Address] = set()
     for observation in proposal.observations:
         rejection = _check_observation(observation, proposal, table, seen)
@@ -381,29 +392,33 @@ def _check_observations(proposal: Proposal, table: AnyTable) -> Objection | None
 
 def _check_observation(
     observation: SignedObservation, proposal: Proposal, table: AnyTable, seen: set[Address]
-) -> Objection | None:
+) -> Rejection | None:
     operator = str(observation.operator)
     if observation.operator in seen:
-        return Objection(Reason.DUPLICATE_OBSERVATION, operator)
+        return Rejection(Reason.DUPLICATE_OBSERVATION, operator)
     if table.index_of(observation.operator) is None:
-        return Objection(Reason.NOT_A_MEMBER, operator)
-    return unless(
-        is_authentic(observation, _observed_in(proposal.slot), proposal.operator_set, proposal.inputs_hash),
+        return Rejection(Reason.NOT_A_MEMBER, operator)
+    return reject_unless(
+        is_authentic(
+            observation, _observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash
+        ),
         Reason.FORGED_OBSERVATION,
         operator,
     )
 
 
-def _observed_in(slot: Slot) -> ObservationSlot:
+def _observation_slot_of(slot: Slot) -> ObservationSlot:
     """Return the slot in which a proposal's observations must have been signed."""
     observed = slot.observation_slot
-    return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
+    return (
+        observed.at_tick(SPECULATIVE_OBSERVATION_TICK) if slot.round >= FIRST_SPECULATIVE_ROUND else observed
+    )
 
 
-def _check_observation_quorum(proposal: Proposal, snapshot: Evidence) -> Objection | None:
+def _check_observation_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> Rejection | None:
     table = snapshot.table
     observed = table.weight_of(observation.operator for observation in proposal.observations)
-    return unless(
+    return reject_unless(
         quorum_reached(observed, table.total_weights, snapshot.view.consensus_threshold),
         Reason.NOT_ENOUGH_OBSERVATIONS,
         f"The observations represent stake {observed} of {table.total_weights}.",

@@ -8,12 +8,12 @@ start of the phase whose result is delivered. The condition is then evaluated by
 from dataclasses import dataclass, replace
 from functools import partial
 
-from agent.chain_reads import seen
-from agent.checks import Evidence, Identity, Objection
-from agent.event_search import EventSearch, Found, Searched
-from agent.handlers import CodeRun, Handlers
-from agent.read_point import ReadBlock, attempt_start, first_held, newest
-from agent.remote_deliveries import NoOtherChains
+from agent.chain_reads import to_seen_event
+from agent.checks import ChainSnapshot, Identity, Rejection
+from agent.event_search import EventSearch, FoundEvents, SearchCache
+from agent.handlers import Handlers, Invocation
+from agent.read_point import ReadBlock, attempt_start, first_held, latest_read_point
+from agent.remote_deliveries import AlwaysDelivered
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import verified_approvals
 from hourglass.chain.port import Chain, ChainLog
@@ -30,16 +30,16 @@ from hourglass.workflow.trigger_rules import (
     TriggerDataError,
     approvers,
     awaited_deliveries,
+    build_trigger_data,
     chain_events,
     compares_value,
     holds,
-    watched_data,
 )
 from messages.types import PhaseRequest
 
 
 @dataclass(frozen=True, slots=True)
-class Met:
+class ConditionMet:
     """The result of evaluating a trigger condition that holds."""
 
     awaited: SeenEvent | None = None
@@ -49,7 +49,7 @@ class Met:
 
 
 @dataclass(frozen=True, slots=True)
-class _Look:
+class _ConditionInputs:
     """A condition together with the data that this operator collected to evaluate it."""
 
     condition: Condition
@@ -58,85 +58,91 @@ class _Look:
     """The valid approvals among what `watch` returned, with their signers."""
     value: bytes | None
     """The value that the condition compares, if there is exactly one."""
-    found: Found
+    found: FoundEvents
 
     def holds(self) -> bool:
         """Return True if the collected data satisfies the condition. Raises TriggerDataError."""
         logs = {event: encode_log(log.emitter, log.topics, log.data) for event, log in self.found.items()}
-        data = watched_data(self.condition, self.value, tuple(self.approvals), logs.get, self.approvals.get)
+        data = build_trigger_data(
+            self.condition, self.value, tuple(self.approvals), logs.get, self.approvals.get
+        )
         return holds(self.condition, self.facts, data, lambda _, approval: self.approvals.get(approval))
 
 
-async def judge(
-    code: CodeRun, chain: Chain, handlers: Handlers, identity: Identity, searched: Searched
-) -> Met | Objection:
+async def evaluate_condition(
+    code: Invocation, chain: Chain, handlers: Handlers, identity: Identity, searched: SearchCache
+) -> ConditionMet | Rejection:
     """Evaluate the trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
     view, phase = code.evidence.view, code.evidence.phase
     start = attempt_start(chain, view, identity.confirmations)
-    from_start = replace(code, point=start)
+    from_start = replace(code, read_point=start)
     try:
         condition = decode(phase.trigger_condition, phase.dependencies)
         if isinstance(condition, DecidedByCode):
             load_condition = partial(handlers.condition, from_start)
-            condition = await searched.given(code.request.slot, start.at.block, load_condition)
+            condition = await searched.load_condition(code.request.slot, start.at.block, load_condition)
     except DefinitionError as error:
-        return Objection(error.reason, error.detail)
+        return Rejection(error.reason, error.detail)
     if identity.deliveries is None and any(
         delivery.chain_id is None for delivery in awaited_deliveries(condition)
     ):
-        return Objection(Reason.DELIVERIES_UNKNOWN, f"{describe(condition)}.")
-    watched = await handlers.watch(replace(code, point=newest(chain, view)))
+        return Rejection(Reason.DELIVERIES_UNKNOWN, f"{describe(condition)}.")
+    watched = await handlers.watch(replace(code, read_point=latest_read_point(chain, view)))
     # Search only confirmed blocks: a signature cannot be revoked if a reorg removes the event.
     confirmed = BlockNumber(view.block - identity.confirmations)
     events = EventSearch(from_start, chain, handlers, identity.deliveries, searched)
     found, value = await events.find(condition, confirmed), _watched_value(code.request, watched)
-    facts = _facts(code.request, code.evidence)
+    facts = _build_facts(code.request, code.evidence)
     check = partial(_contract_accepts, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
-    inputs = _Look(condition, facts, approvals, value, found)
+    inputs = _ConditionInputs(condition, facts, approvals, value, found)
     description = describe(condition)
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
     try:
         if inputs.holds():
-            met = await _met(inputs, code.evidence, chain, confirmed)
-            if isinstance(met, Met):
+            met = await _select_event(inputs, code.evidence, chain, confirmed)
+            if isinstance(met, ConditionMet):
                 return replace(met, held_since=await first_held(condition, found, view, chain))
             return met
     except TriggerDataError as error:
-        return Objection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
-    return Objection(Reason.CONDITION_UNMET, f"{waiting_text}. {_seen_number(condition, value)}".rstrip())
+        return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
+    return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
 
 
-def _seen_number(condition: Condition, value: bytes | None) -> str:
+def _describe_value(condition: Condition, value: bytes | None) -> str:
     """Describe the compared value, to help the workflow author debug a condition that narrowly fails."""
     if value is None or len(value) != WORD_BYTES or not compares_value(condition):
         return ""
     return f"The observed value is {int.from_bytes(value, 'big', signed=True)}."
 
 
-async def met_then(code: CodeRun, chain: Chain, handlers: Handlers, identity: Identity) -> Met:
+async def reconstruct_condition_met(
+    code: Invocation, chain: Chain, handlers: Handlers, identity: Identity
+) -> ConditionMet:
     """Reconstruct the event and read block of a condition that held in the past. Raises HandlerError, ChainError.
 
     Replays use this function because they cannot run `watch` again.
     """
     view, phase = code.evidence.view, code.evidence.phase
-    from_start = replace(code, point=attempt_start(chain, view, 0))
+    from_start = replace(code, read_point=attempt_start(chain, view, 0))
     condition = decode(phase.trigger_condition, phase.dependencies)
     if isinstance(condition, DecidedByCode):
         condition = await handlers.condition(from_start)
-    events = EventSearch(from_start, chain, handlers, identity.deliveries, Searched(NoOtherChains()))
+    events = EventSearch(from_start, chain, handlers, identity.deliveries, SearchCache(AlwaysDelivered()))
     found = await events.find(condition, view.block)
     held_since = await first_held(condition, found, view, chain)
-    first = _first({event: found[event] for event in chain_events(condition) if event in found})
+    first = _earliest_log({event: found[event] for event in chain_events(condition) if event in found})
     is_cause = first is not None and first.block <= held_since.block
-    return Met(seen(first) if first is not None and is_cause else None, held_since)
+    return ConditionMet(to_seen_event(first) if first is not None and is_cause else None, held_since)
 
 
-def _first(found: Found) -> ChainLog | None:
+def _earliest_log(found: FoundEvents) -> ChainLog | None:
     return min(found.values(), key=lambda log: (log.block, log.log_index), default=None)
 
 
-async def _met(inputs: _Look, snapshot: Evidence, chain: Chain, confirmed: BlockNumber) -> Met | Objection:
+async def _select_event(
+    inputs: _ConditionInputs, snapshot: ChainSnapshot, chain: Chain, confirmed: BlockNumber
+) -> ConditionMet | Rejection:
     """Select the event that satisfied the condition. All operators must select the same event, whenever they poll.
 
     The selected event is the earliest awaited event since the attempt started. If the condition can also hold without
@@ -145,15 +151,15 @@ async def _met(inputs: _Look, snapshot: Evidence, chain: Chain, confirmed: Block
     """
     awaited = chain_events(inputs.condition)
     if not awaited:
-        return Met()
-    first = _first({event: log for event, log in inputs.found.items() if event in awaited})
+        return ConditionMet()
+    first = _earliest_log({event: log for event, log in inputs.found.items() if event in awaited})
     others = {event: log for event, log in inputs.found.items() if event not in awaited}
     if first is not None and not replace(inputs, found=others).holds():
-        return Met(seen(first))
+        return ConditionMet(to_seen_event(first))
     # `last` is the latest block that is known to precede every awaited event.
     last, facts = confirmed if first is None else BlockNumber(first.block - 1), inputs.facts
     if first is not None and last < snapshot.view.started_block:
-        return Met(seen(first))
+        return ConditionMet(to_seen_event(first))
     if last < snapshot.view.block:
         block = await chain.block(last)
         if block is None:
@@ -161,10 +167,10 @@ async def _met(inputs: _Look, snapshot: Evidence, chain: Chain, confirmed: Block
         facts = replace(facts, timestamp=block.timestamp, block_number=last)
     before = {event: log for event, log in others.items() if log.block <= last}
     if replace(inputs, found=before, facts=facts).holds():
-        return Met()
+        return ConditionMet()
     if first is not None:
-        return Met(seen(first))
-    return Objection(
+        return ConditionMet(to_seen_event(first))
+    return Rejection(
         Reason.CONDITION_UNMET,
         f"The condition holds, but an awaited event may still be confirmed in a block after {last}.",
     )
@@ -190,7 +196,7 @@ def _watched_value(request: PhaseRequest, seen: list[bytes] | None) -> bytes | N
     return next((result for _, result in request.dependency_results if result is not None), None)
 
 
-def _facts(request: PhaseRequest, snapshot: Evidence) -> Facts:
+def _build_facts(request: PhaseRequest, snapshot: ChainSnapshot) -> Facts:
     view = snapshot.view
     results = [result for _, result in request.dependency_results]
     readable = [result is not None and len(result) <= MAX_STORED_RESULT_BYTES for result in results]

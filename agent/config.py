@@ -11,7 +11,7 @@ from hourglass.chain.destination_config import WatchedChainConfig, check_watched
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.project.contract_addresses import CHAIN
-from hourglass.settings.types import FilePath, StrictModel, WrittenAddress, at_home
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home
 
 
 class BlsKeyConfig(StrictModel):
@@ -27,7 +27,7 @@ class BlsKeyConfig(StrictModel):
     cerberus: CerberusConfig | None = None
 
     @model_validator(mode="after")
-    def _is_in_one_place(self) -> "BlsKeyConfig":
+    def _check_key_source(self) -> "BlsKeyConfig":
         if (self.keystore is None) == (self.cerberus is None):
             raise ValueError("use either keystore or cerberus")
         passwords = sum(source is not None for source in (self.password_file, self.password_env))
@@ -41,7 +41,7 @@ class BlsKeyConfig(StrictModel):
 class OperatorSetConfig(StrictModel):
     """An operator set that the operator belongs to. It can be in any AVS that uses the state machine."""
 
-    avs: WrittenAddress
+    avs: ChecksummedAddress
     """The AVS's address."""
     number: int = Field(ge=0, lt=2**32)
     """The operator set's ID within the AVS."""
@@ -118,22 +118,22 @@ class AgentConfig(StrictModel):
 
     @field_validator("workflows")
     @classmethod
-    def _are_found_at_home(cls, values: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(map(at_home, values))
+    def _resolve_workflow_paths(cls, values: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(map(expand_home, values))
 
     @model_validator(mode="after")
-    def _can_work(self) -> "AgentConfig":
+    def _require_code(self) -> "AgentConfig":
         if not self.workflows and self.performer is None:
             raise ValueError("the agent has no code to run: set workflows, performer or both")
         return self
 
     @model_validator(mode="after")
-    def _can_watch(self) -> "AgentConfig":
+    def _check_watched_chains(self) -> "AgentConfig":
         check_watched(self.chain, self.chains)
         return self
 
     @model_validator(mode="after")
-    def _signs_in_one_place(self) -> "AgentConfig":
+    def _check_local_or_remote_signer(self) -> "AgentConfig":
         local_settings = [self.operator_key, self.bls_key, self.journal]
         local_settings += [
             key
@@ -160,11 +160,11 @@ class SignerConfig(StrictModel):
     listen: SignerListenConfig
     chain_id: int = Field(gt=0, lt=2**64)
     """ID of the only chain that the signer signs for."""
-    state_machine: WrittenAddress
+    state_machine: ChecksummedAddress
     """Address of the `WorkflowStateMachine` contract whose phases the signer signs."""
-    task_mailbox: WrittenAddress | None = None
+    task_mailbox: ChecksummedAddress | None = None
     """Address of the `TaskMailbox` contract whose tasks the signer signs."""
-    reports: WrittenAddress | None = None
+    reports: ChecksummedAddress | None = None
     """Address of the `Reports` contract whose cross-chain reports the signer signs."""
     operator_key: KeyConfig
     """The private key of the operator's address, used to sign observations."""
@@ -186,12 +186,12 @@ class SignerConfig(StrictModel):
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
 
     @model_validator(mode="after")
-    def _has_every_key(self) -> "SignerConfig":
+    def _require_keys(self) -> "SignerConfig":
         _check_keys(self.operator_sets, self.bls_key)
         return self
 
     @model_validator(mode="after")
-    def _keeps_kinds_apart(self) -> "SignerConfig":
+    def _require_distinct_contracts(self) -> "SignerConfig":
         addresses = [
             address
             for address in (self.state_machine, self.task_mailbox, self.reports)

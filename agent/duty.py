@@ -31,13 +31,13 @@ from typing import NamedTuple, Protocol
 
 from agent.checks import (
     AggregatorMessage,
-    Evidence,
+    ChainSnapshot,
     Identity,
-    Objection,
+    Rejection,
     check_address,
     speculative_round,
 )
-from agent.condition import Met
+from agent.condition import ConditionMet
 from agent.series_checks import (
     scope_of,
     series_bytes,
@@ -48,7 +48,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.port import PhaseView
 from hourglass.common.keccak import keccak
-from hourglass.reasons import NO_NEWS, Reason
+from hourglass.reasons import UNINFORMATIVE_REASONS, Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
@@ -62,7 +62,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import certified_value
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
 from hourglass.workflow.streams import StreamValue
 from messages.types import (
     Attestation,
@@ -74,68 +74,74 @@ from messages.types import (
     TickCertificate,
 )
 
-NOT_WORTH_SAYING = frozenset({Reason.WRONG_CHAIN, Reason.WRONG_CONTRACT})
+UNPUBLISHED_REASONS = frozenset({Reason.WRONG_CHAIN, Reason.WRONG_CONTRACT})
 """Reasons for which no refusal is published: the message was not addressed to this agent, so no aggregator is waiting.
 """
-TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
+LATE_REASONS = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
 """Reasons that mean the phase is already over. The refusal is published once per attempt, and never for ticks, so that
 an operator returning from downtime is recorded as late rather than unresponsive.
 """
-MAX_WAITING = 64
+MAX_WAITING_AGGREGATORS = 64
 """Maximum number of aggregators per duty that get a STILL_WORKING refusal when they resend. Real networks have fewer.
 """
-MAX_ROUNDS_ANSWERED = 8
+MAX_RESENT_ROUNDS = 8
 """Number of most recent rounds whose attestations are resent for a repeated request. Older rounds are abandoned."""
 
-Answer = Observation | Attestation | Refusal
-Outcome = Answer | Objection | None
+Response = Observation | Attestation | Refusal
+Outcome = Response | Rejection | None
 """The result of handling a message. None means that there is nothing to publish."""
 
 
 class OperatorIO(PipelineIO, Protocol):
     """The I/O that a duty needs. External failures are returned as a `Rejection`, never raised."""
 
-    async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
+    async def recall(self, slot: ObservationSlot) -> SignedBefore | Rejection:
         """Return the observation and attestations that the journal holds for this slot, across all rounds."""
         ...
 
-    async def judge(self, request: PhaseRequest, snapshot: Evidence) -> Met | Objection:
+    async def evaluate_condition(
+        self, request: PhaseRequest, snapshot: ChainSnapshot
+    ) -> ConditionMet | Rejection:
         """Evaluate the phase's trigger condition."""
         ...
 
-    def look_again_later(self, request: PhaseRequest, snapshot: Evidence) -> bool:
+    def schedule_condition_poll(self, request: PhaseRequest, snapshot: ChainSnapshot) -> bool:
         """Schedule `Duty.poll_condition` if the workflow sets a polling interval. Return True if it was scheduled."""
         ...
 
-    async def work(self, request: PhaseRequest, snapshot: Evidence, met: Met) -> bytes | Objection:
+    async def run_handler(
+        self, request: PhaseRequest, snapshot: ChainSnapshot, met: ConditionMet
+    ) -> bytes | Rejection:
         """Run the phase's handler and return its encoded value."""
         ...
 
-    async def reduce(self, proposal: Proposal, snapshot: Evidence) -> bytes | Objection:
+    async def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes | Rejection:
         """Run the phase's reducer on the proposed observations and return the encoded result."""
         ...
 
-    def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
+    def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Call `Duty.begin_tick` after this many seconds."""
         ...
 
-    def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
+    def record_speculation_base(
+        self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
+    ) -> None:
         """Remember that a speculative phase of the execution uses these phases' results."""
         ...
 
-    def built_on(self, slot: ObservationSlot) -> PhaseView | None:
+    def speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
         """Return the completed state of this phase that a speculative phase was built on, if any."""
         ...
 
-    def count_on(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
         """Record how many values a stream has certified. The stream's next observation includes this count."""
         ...
 
-    async def publish(self, response: Answer) -> None:
+    async def publish(self, response: Response) -> None:
         """Publish a response to the aggregators."""
         ...
 
-    def report(self, slot: ObservationSlot, rejection: Objection) -> None:
+    def log_rejection(self, slot: ObservationSlot, rejection: Rejection) -> None:
         """Record a rejection in the operator's log and metrics."""
         ...
 
@@ -152,27 +158,27 @@ class HandlerResult(NamedTuple):
 class Duty:
     """One operator's state for one phase attempt or tick. Several messages may be handled concurrently."""
 
-    me: Identity
+    identity: Identity
     io: OperatorIO
     slot: ObservationSlot
     on_confirmed: Callable[["Duty"], None] = field(default=lambda _duty: None, repr=False)
     """Called whenever the chain or the journal confirms the slot. Until then, the node does not keep the duty."""
-    _is_recalling: bool = False
-    _is_recalled: bool = False
-    _looking_at: list[AggregatorMessage] = field(default_factory=list)
+    _is_reading_journal: bool = False
+    _has_read_journal: bool = False
+    _verifying: list[AggregatorMessage] = field(default_factory=list)
     """Messages whose verification is in progress. Duplicates are dropped, so resends do not add load to a slow agent.
     """
     _is_working: bool = False
-    _asked_by: tuple[Address, ...] = ()
-    _unmet: Objection | None = None
+    _requesters: tuple[Address, ...] = ()
+    _unmet_condition: Rejection | None = None
     """The cached rejection for an unmet condition. Requests receive it until the next scheduled poll."""
-    _came_late: bool = False
-    _worked: HandlerResult | None = None
+    _suppress_late_refusal: bool = False
+    _unsigned_result: HandlerResult | None = None
     """The handler's result, cached until it is signed, so that a signing failure such as a full disk does not rerun the
     handler on every request.
     """
     _observation: Observation | None = None
-    _observed_ahead: Observation | None = None
+    _speculative_observation: Observation | None = None
     """The observation signed speculatively, before the phase started on-chain."""
     _attestations: dict[Round, Attestation] = field(default_factory=dict)
     _accepted: dict[Round, Proposal | SeriesProposal] = field(default_factory=dict)
@@ -184,7 +190,7 @@ class Duty:
     _is_stream: bool = False
 
     @property
-    def is_worth_keeping(self) -> bool:
+    def has_certified_ticks(self) -> bool:
         """True if the duty holds tick certificates.
 
         The node evicts such duties last: certificates are not journaled, and only a quorum can create them.
@@ -196,307 +202,321 @@ class Duty:
         """True if the duty holds a certified tick with which the operators stopped the series early."""
         return any(certified_value(tick.value).stop for tick in self._ticks.values())
 
-    async def answer(self, message: AggregatorMessage) -> None:
+    async def handle(self, message: AggregatorMessage) -> None:
         """Handle an aggregator's message and publish the response. Invalid input and I/O failures do not raise."""
-        await self._say(check_address(message.slot, self.me) or await self._outcome(message), message)
+        await self._respond(
+            check_address(message.slot, self.identity) or await self._dispatch(message), message
+        )
 
-    async def _outcome(self, message: AggregatorMessage) -> Outcome:
+    async def _dispatch(self, message: AggregatorMessage) -> Outcome:
         match message:
             case PhaseRequest():
-                return await self._answer_request(message)
+                return await self._handle_request(message)
             case Proposal() | SeriesProposal():
-                return await self._answer_proposal(message)
+                return await self._handle_proposal(message)
             case TickCertificate():
-                await self._keep_tick(message)
+                await self._store_tick(message)
                 return None
 
     # ── Requests ──────────────────────────────────────────────────────────────────────────────────────
 
-    async def _answer_request(self, request: PhaseRequest) -> Outcome:
+    async def _handle_request(self, request: PhaseRequest) -> Outcome:
         """Resend what the journal already holds for the request, or start the work if nothing has been signed."""
-        if request.wanted and self.me.operator not in request.wanted:
+        if request.wanted and self.identity.operator not in request.wanted:
             return None
-        if not self._is_recalled:
-            if self._is_recalling:
+        if not self._has_read_journal:
+            if self._is_reading_journal:
                 return None
-            self._is_recalling = True
+            self._is_reading_journal = True
             signed = await self.io.recall(self.slot)
-            self._is_recalling = False
-            if isinstance(signed, Objection):
+            self._is_reading_journal = False
+            if isinstance(signed, Rejection):
                 return signed
-            self._is_recalled = True
+            self._has_read_journal = True
             self._observation = self._observation or signed.observation
             self._attestations = {
                 attestation.slot.round: attestation for attestation in signed.attestations
             } | self._attestations
             if self._observation is not None or self._attestations:
                 self.on_confirmed(self)
-        if self._has_answered(request):
-            return await self._repeat(request)
+        if self._has_responded(request):
+            return await self._resend(request)
         if self._is_working:
-            return self._still_working(request)
-        if self._unmet is not None:
-            return self._refusal(self._unmet, request)
-        return await self._check_and_work(request)
+            return self._still_working_refusal(request)
+        if self._unmet_condition is not None:
+            return self._refusal(self._unmet_condition, request)
+        return await self._verify_and_execute(request)
 
-    async def _check_and_work(self, request: PhaseRequest) -> Outcome:
+    async def _verify_and_execute(self, request: PhaseRequest) -> Outcome:
         """Verify the request, and do the work that is still missing."""
         verified = await self._verify(request)
         if not isinstance(verified, Verified):
             return verified
         snapshot = verified.evidence
-        if not snapshot.is_ahead:
+        if not snapshot.is_speculative:
             # The chain has started the phase, so the certificates played no part and were not verified.
             request = replace(request, certified=None)
-        if self._is_working or self._has_answered(request):
+        if self._is_working or self._has_responded(request):
             return None  # a concurrent request already started or finished the work
         if PLANS[snapshot.view.phase_type].ticks and self.slot.tick == 0:
             return None  # a series is signed when it is proposed
         if early_s := snapshot.seconds_until(self.slot.tick):
             # The checks tolerate an aggregator's fast clock, but no value may be observed before its timestamp.
-            self.io.begin_tick_later(request, early_s)
+            self.io.schedule_tick(request, early_s)
             return None
-        self._is_working, self._asked_by = True, (request.aggregator,)
-        self.io.build_on(self.slot.execution_id, snapshot.builds_on)
-        response = await self._work(request, verified)
+        self._is_working, self._requesters = True, (request.aggregator,)
+        self.io.record_speculation_base(self.slot.execution_id, snapshot.builds_on)
+        response = await self._execute(request, verified)
         self._is_working = False
         return response
 
-    async def _work(self, request: PhaseRequest, verified: Verified[Evidence]) -> Answer | Objection:
+    async def _execute(
+        self, request: PhaseRequest, verified: Verified[ChainSnapshot]
+    ) -> Response | Rejection:
         """Wait for the phase's condition if it has one, then run the handler and sign its value."""
         snapshot = verified.evidence
-        view, plan, met = snapshot.view, PLANS[snapshot.view.phase_type], Met()
+        view, plan, met = snapshot.view, PLANS[snapshot.view.phase_type], ConditionMet()
         if not plan.observes and (known := self._known_result(snapshot)) is not None:
             return await self._sign(verified, known)
         if plan.gated and snapshot.phase.options.trigger_mode is TriggerMode.OPERATORS:
-            evaluation = await self.io.judge(request, snapshot)
-            if isinstance(evaluation, Objection):
-                if not snapshot.is_ahead and self.io.look_again_later(request, snapshot):
+            evaluation = await self.io.evaluate_condition(request, snapshot)
+            if isinstance(evaluation, Rejection):
+                if not snapshot.is_speculative and self.io.schedule_condition_poll(request, snapshot):
                     # The agent joined in time, so suppress the late refusal if the phase ends before the next poll.
-                    self._unmet, self._came_late = evaluation, True
+                    self._unmet_condition, self._suppress_late_refusal = evaluation, True
                 return evaluation
             met = evaluation
-        value = await self.io.work(request, snapshot, met)
-        if isinstance(value, Objection):
+        value = await self.io.run_handler(request, snapshot, met)
+        if isinstance(value, Rejection):
             return value
         if plan.observes:
             return await self._observe(verified, value)
-        self._worked = HandlerResult(view.inputs_hash, view.reference_timestamp, value)
+        self._unsigned_result = HandlerResult(view.inputs_hash, view.reference_timestamp, value)
         return await self._sign(verified, value)
 
-    def _known_result(self, snapshot: Evidence) -> bytes | None:
+    def _known_result(self, snapshot: ChainSnapshot) -> bytes | None:
         """Return the handler's earlier result for the same inputs and table, from memory or from the journal.
 
         A result that was signed speculatively is thus signed again once the phase has started.
         """
         pinned = snapshot.view.inputs_hash, snapshot.view.reference_timestamp
-        results: list[Attestation | HandlerResult | None] = [*self._attestations.values(), self._worked]
+        results: list[Attestation | HandlerResult | None] = [
+            *self._attestations.values(),
+            self._unsigned_result,
+        ]
         for earlier in results:
             if earlier is not None and (earlier.inputs_hash, earlier.reference_timestamp) == pinned:
                 return earlier.result
         return None
 
-    async def _observe(self, verified: Verified[Evidence], value: bytes) -> Observation | Objection:
+    async def _observe(self, verified: Verified[ChainSnapshot], value: bytes) -> Observation | Rejection:
         signed = await verified.observe(value)
-        if isinstance(signed, Objection):
+        if isinstance(signed, Rejection):
             return signed
-        if not verified.evidence.is_ahead:
+        if not verified.evidence.is_speculative:
             self._observation = signed
         elif signed.inputs_hash == verified.evidence.view.inputs_hash:
-            self._observed_ahead = signed
+            self._speculative_observation = signed
         else:
-            return Objection(
+            return Rejection(
                 Reason.NOT_AHEAD,
                 "This operator already signed a speculative observation for other certificates.",
             )
         return signed
 
-    async def look_again(self, request: PhaseRequest) -> None:
+    async def poll_condition(self, request: PhaseRequest) -> None:
         """Re-evaluate the phase's condition. Called when the workflow's polling interval has elapsed."""
-        self._unmet = None
-        if not self._is_working and not self._has_answered(request):
-            await self._say(await self._check_and_work(request), request)
+        self._unmet_condition = None
+        if not self._is_working and not self._has_responded(request):
+            await self._respond(await self._verify_and_execute(request), request)
 
     async def begin_tick(self, request: PhaseRequest) -> None:
         """Observe a tick on schedule, without waiting for a request. Rejections due to timing are not published."""
-        outcome = await self._answer_request(request)
-        if not isinstance(outcome, Objection) or outcome.reason not in NO_NEWS | {Reason.TICK_NOT_DUE}:
-            await self._say(outcome, request)
+        outcome = await self._handle_request(request)
+        if not isinstance(outcome, Rejection) or outcome.reason not in UNINFORMATIVE_REASONS | {
+            Reason.TICK_NOT_DUE
+        }:
+            await self._respond(outcome, request)
 
-    def _has_answered(self, request: PhaseRequest) -> bool:
+    def _has_responded(self, request: PhaseRequest) -> bool:
         if self._observation_for(request) is not None:
             return True
         rounds = self._rounds_for(request)
         return bool(rounds) if request.certified is None else speculative_round(request) in rounds
 
     def _observation_for(self, request: PhaseRequest) -> Observation | None:
-        return self._observation if request.certified is None else self._observed_ahead
+        return self._observation if request.certified is None else self._speculative_observation
 
     def _rounds_for(self, request: PhaseRequest) -> list[Round]:
         """Return the signed rounds that match the request: speculative rounds if it is speculative, else regular
         rounds.
         """
         is_ahead = request.certified is not None
-        rounds = [round for round in sorted(self._attestations) if (round >= FIRST_ROUND_AHEAD) == is_ahead]
+        rounds = [
+            round for round in sorted(self._attestations) if (round >= FIRST_SPECULATIVE_ROUND) == is_ahead
+        ]
         return [round for round in rounds if not is_ahead or request.round in (None, round)]
 
-    async def _repeat(self, request: PhaseRequest) -> Observation | None:
+    async def _resend(self, request: PhaseRequest) -> Observation | None:
         """Republish earlier attestations, and return the earlier observation for the caller to publish last.
 
         In this order, a restarted aggregator learns that a round is already used before it collects enough observations
         to propose in that round.
         """
-        for round in self._rounds_for(request)[-MAX_ROUNDS_ANSWERED:]:
+        for round in self._rounds_for(request)[-MAX_RESENT_ROUNDS:]:
             await self.io.publish(self._attestations[round])
         return self._observation_for(request)
 
-    def _still_working(self, request: PhaseRequest) -> Refusal | None:
+    def _still_working_refusal(self, request: PhaseRequest) -> Refusal | None:
         """Return a STILL_WORKING refusal if this aggregator has sent the request before.
 
         An aggregator's first request gets no refusal, because a fast handler responds before the aggregator resends.
         """
-        if request.aggregator in self._asked_by:
-            return self._refusal(Objection(Reason.STILL_WORKING), request)
-        if len(self._asked_by) < MAX_WAITING:
-            self._asked_by += (request.aggregator,)
+        if request.aggregator in self._requesters:
+            return self._refusal(Rejection(Reason.STILL_WORKING), request)
+        if len(self._requesters) < MAX_WAITING_AGGREGATORS:
+            self._requesters += (request.aggregator,)
         return None
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────
 
-    async def _answer_proposal(self, proposal: Proposal | SeriesProposal) -> Outcome:
+    async def _handle_proposal(self, proposal: Proposal | SeriesProposal) -> Outcome:
         """Sign the first valid proposal of each round. Slashing protection would reject a second result."""
         signed = self._attestations.get(proposal.slot.round)
         if signed is not None:
             # Report a second proposal only after verifying it, so that a forgery cannot implicate the aggregator.
-            second = self._check_first(proposal)
+            second = self._check_first_proposal(proposal)
             if second is not None and isinstance(await self._verify(proposal), Verified):
-                await self._say(second, proposal)
+                await self._respond(second, proposal)
             return signed
         verified = await self._verify(proposal)
         if not isinstance(verified, Verified):
             return verified
         result = self._accept(proposal) or await self._proposed_result(proposal, verified.evidence)
-        if isinstance(result, Objection):
+        if isinstance(result, Rejection):
             return result
-        return self._check_built_on(verified.evidence, result) or await self._sign(verified, result)
+        return self._check_speculation_base(verified.evidence, result) or await self._sign(verified, result)
 
     async def _proposed_result(
-        self, proposal: Proposal | SeriesProposal, snapshot: Evidence
-    ) -> bytes | Objection:
+        self, proposal: Proposal | SeriesProposal, snapshot: ChainSnapshot
+    ) -> bytes | Rejection:
         """Compute the result: the series of the certified ticks, or what the observations reduce to."""
         if isinstance(proposal, SeriesProposal):
             return series_bytes(proposal, snapshot)
         value = await self.io.reduce(proposal, snapshot)
-        if isinstance(value, Objection):
+        if isinstance(value, Rejection):
             self._accepted.pop(proposal.slot.round, None)
         return value
 
-    def _check_built_on(self, snapshot: Evidence, result: bytes) -> Objection | None:
+    def _check_speculation_base(self, snapshot: ChainSnapshot, result: bytes) -> Rejection | None:
         """Reject a result that differs from a certified result on which speculative phases were built.
 
         This optimization only saves a block, and the aggregator that holds the certificate may never submit it. The
         check therefore applies only during the first half of the attempt.
         """
-        certified, view = self.io.built_on(self.slot), snapshot.view
+        certified, view = self.io.speculation_base(self.slot), snapshot.view
         if certified is None or self.slot.tick or certified.result_hash == keccak(result):
             return None
-        if _pinned(certified) != _pinned(view) or 2 * view.as_of > view.started_at + view.deadline:
+        if (
+            _pinned_fields(certified) != _pinned_fields(view)
+            or 2 * view.as_of > view.started_at + view.deadline
+        ):
             return None
-        return Objection(
+        return Rejection(
             Reason.BUILT_ON_ANOTHER, f"The certified result has hash 0x{certified.result_hash.hex()}."
         )
 
-    def _check_first(self, proposal: Proposal | SeriesProposal) -> Objection | None:
+    def _check_first_proposal(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
         """Reject the proposal if a different proposal was already accepted in the same round."""
         accepted = self._accepted.get(proposal.slot.round, proposal)
-        if _content(accepted) == _content(proposal):
+        if _proposal_content(accepted) == _proposal_content(proposal):
             return None
         detail = f"Aggregator {proposal.aggregator} proposed twice in {round_name(proposal.slot.round)}."
-        return Objection(Reason.SECOND_PROPOSAL, detail)
+        return Rejection(Reason.SECOND_PROPOSAL, detail)
 
-    def _accept(self, proposal: Proposal | SeriesProposal) -> Objection | None:
-        rejection = self._check_first(proposal)
+    def _accept(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
+        rejection = self._check_first_proposal(proposal)
         self._accepted.setdefault(proposal.slot.round, proposal)
-        while len(self._accepted) > MAX_ROUNDS_ANSWERED:
+        while len(self._accepted) > MAX_RESENT_ROUNDS:
             # Eviction is safe: the signer still rejects a second digest for the evicted round.
             del self._accepted[min(self._accepted)]
         return rejection
 
     # ── Certified ticks ───────────────────────────────────────────────────────────────────────────────
 
-    async def _keep_tick(self, certificate: TickCertificate) -> None:
+    async def _store_tick(self, certificate: TickCertificate) -> None:
         """Keep a tick that has its quorum. No aggregator waits for a response, so a rejection is only reported."""
         tick = certificate.certified
         is_superseded = self._is_stream and tick.tick <= max(self._ticks, default=0)
         if is_superseded or self._ticks.get(tick.tick) == tick:
             return
         verified = await self._verify(certificate)
-        if isinstance(verified, Objection):
-            self.io.report(self.slot, verified)
+        if isinstance(verified, Rejection):
+            self.io.log_rejection(self.slot, verified)
         if not isinstance(verified, Verified):
             return
         scope, self._is_stream = scope_of(self.slot, verified.evidence), verified.evidence.phase.is_stream
         if self._scope != scope:
             self._scope, self._ticks = scope, {}
         if self._is_stream:
-            self._keep_latest(tick)
+            self._store_latest_tick(tick)
         else:
             self._ticks.setdefault(tick.tick, tick)
 
-    def _keep_latest(self, tick: CertifiedTick) -> None:
+    def _store_latest_tick(self, tick: CertifiedTick) -> None:
         """Store a stream's tick unless a later tick arrived while its signature was being verified."""
         if tick.tick > max(self._ticks, default=0):
             self._ticks = {tick.tick: tick}
-            self.io.count_on(self.slot, StreamValue.decode(tick.value).count)
+            self.io.record_stream_count(self.slot, StreamValue.decode(tick.value).count)
 
     def _known_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
         return self._ticks if self._scope == scope else {}
 
     # ── Shared steps ──────────────────────────────────────────────────────────────────────────────────
 
-    async def _verify(self, message: AggregatorMessage) -> Verified[Evidence] | Objection | None:
+    async def _verify(self, message: AggregatorMessage) -> Verified[ChainSnapshot] | Rejection | None:
         """Run the pipeline. Return None if it is already running for an equal message."""
         content = _without_sender(message)
-        if content in self._looking_at:
+        if content in self._verifying:
             return None
-        self._looking_at.append(content)
-        outcome = await verify(message, self.me, self.io, self._known_ticks)
-        self._looking_at.remove(content)
+        self._verifying.append(content)
+        outcome = await verify(message, self.identity, self.io, self._known_ticks)
+        self._verifying.remove(content)
         if isinstance(outcome, Verified):
             self.on_confirmed(self)
         return outcome
 
-    async def _sign(self, verified: Verified[Evidence], result: bytes) -> Attestation | Objection:
+    async def _sign(self, verified: Verified[ChainSnapshot], result: bytes) -> Attestation | Rejection:
         signed = await verified.attest(result)
         if isinstance(signed, Attestation):
             self._attestations[signed.slot.round] = signed
-            self._worked = None
+            self._unsigned_result = None
         elif signed.reason is Reason.RESULT_SIGNED:
             # The journal has a result that this duty missed, for example because the signer's response was lost.
-            self._is_recalled = False
+            self._has_read_journal = False
         return signed
 
-    async def _say(self, response: Outcome, message: AggregatorMessage) -> None:
+    async def _respond(self, response: Outcome, message: AggregatorMessage) -> None:
         """Publish a response. A rejection is logged, and published as a refusal if an aggregator may be waiting."""
-        if isinstance(response, Objection):
-            self.io.report(self.slot, response)
-            if response.reason in NOT_WORTH_SAYING:
+        if isinstance(response, Rejection):
+            self.io.log_rejection(self.slot, response)
+            if response.reason in UNPUBLISHED_REASONS:
                 return
-            if response.reason in TOO_LATE:
-                if self._came_late or self.slot.tick or self._attestations:
+            if response.reason in LATE_REASONS:
+                if self._suppress_late_refusal or self.slot.tick or self._attestations:
                     return
                 # The chain knows this attempt, so it is safe to remember that the refusal was sent.
-                self._came_late = True
+                self._suppress_late_refusal = True
                 self.on_confirmed(self)
             response = self._refusal(response, message)
         if response is not None:
             await self.io.publish(response)
 
-    def _refusal(self, rejection: Objection, message: AggregatorMessage) -> Refusal:
-        return rejection.refusal(self.slot, message.operator_set, self.me.operator)
+    def _refusal(self, rejection: Rejection, message: AggregatorMessage) -> Refusal:
+        return rejection.to_refusal(self.slot, message.operator_set, self.identity.operator)
 
 
-def _pinned(view: PhaseView) -> tuple[object, ...]:
+def _pinned_fields(view: PhaseView) -> tuple[object, ...]:
     """Return the fields of a phase attempt that a reorg or a retry can change."""
     return view.attempt, view.inputs_hash, view.reference_timestamp
 
@@ -508,7 +528,7 @@ def _without_sender(message: AggregatorMessage) -> AggregatorMessage:
     return message
 
 
-def _content(proposal: Proposal | SeriesProposal) -> tuple[object, ...]:
+def _proposal_content(proposal: Proposal | SeriesProposal) -> tuple[object, ...]:
     """Return the fields that determine whether two proposals for the same round are identical."""
     match proposal:
         case Proposal():

@@ -4,12 +4,12 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
-from agent.chain_reads import seen
-from agent.handlers import CodeRun, Handlers
-from agent.remote_deliveries import OtherChains, WatchedChains
+from agent.chain_reads import to_seen_event
+from agent.handlers import Handlers, Invocation
+from agent.remote_deliveries import DestinationChains, WatchedChains
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.block_time import SETTLED
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.block_time import SETTLED_SPAN
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HandlerError
@@ -22,85 +22,87 @@ from hourglass.workflow.trigger_rules import awaited_deliveries, chain_events
 MAX_SEARCHES = 1_024
 """Maximum number of searches whose progress is cached. An evicted search rescans from its first block."""
 
-Search = tuple[ObservationSlot, BlockNumber, Address, tuple[bytes | None, ...], int | None]
+SearchKey = tuple[ObservationSlot, BlockNumber, Address, tuple[bytes | None, ...], int | None]
 """Identifies a search: the attempt, its first block, the event's emitter and topics (None matches any), and the filter
 index if workflow code filters the event. The block is included because a reorg can restart the attempt in another
 block.
 """
-Found = dict[ChainEvent, ChainLog]
+FoundEvents = dict[ChainEvent, ChainLog]
 """The first log of each awaited event. A delivery is represented by a synthetic log that matches the condition."""
 
 
 @dataclass(slots=True)
-class Searched:
+class SearchCache:
     """Caches which blocks have been searched without finding an awaited event.
 
     A condition can wait for weeks and is polled every few seconds, so only blocks that a reorg could still replace are
     rescanned.
     """
 
-    others: OtherChains = field(default_factory=WatchedChains)
+    destination_chains: DestinationChains = field(default_factory=WatchedChains)
     """Checks for deliveries on destination chains."""
-    _next: BoundedCache[Search, BlockNumber] = field(default_factory=lambda: BoundedCache(MAX_SEARCHES))
-    _given: BoundedCache[tuple[ObservationSlot, BlockNumber], Condition] = field(
+    _next_block: BoundedCache[SearchKey, BlockNumber] = field(
+        default_factory=lambda: BoundedCache(MAX_SEARCHES)
+    )
+    _conditions: BoundedCache[tuple[ObservationSlot, BlockNumber], Condition] = field(
         default_factory=lambda: BoundedCache(MAX_SEARCHES)
     )
     """The condition that workflow code last returned for each attempt. The code may read chain state at the attempt's
     start, which endpoints soon prune, so this copy serves as a fallback.
     """
 
-    async def given(
+    async def load_condition(
         self, slot: ObservationSlot, start: BlockNumber, load: Callable[[], Awaitable[Condition]]
     ) -> Condition:
         """Load the condition of the attempt that started in block `start`. Raises HandlerError."""
         key = slot, start
         try:
             # Reload on every poll, because the workflow's code may have changed.
-            self._given[key] = await load()
+            self._conditions[key] = await load()
         except HandlerError as error:
-            if error.reason is not Reason.STATE_UNAVAILABLE or key not in self._given:
+            if error.reason is not Reason.STATE_UNAVAILABLE or key not in self._conditions:
                 raise
-        return self._given[key]
+        return self._conditions[key]
 
-    def first(self, search: Search) -> BlockNumber:
+    def next_block(self, search: SearchKey) -> BlockNumber:
         """Return the first block that still has to be scanned."""
-        return max(search[1], self._next.get(search, search[1]))
+        return max(search[1], self._next_block.get(search, search[1]))
 
-    def nothing_before(self, search: Search, block: BlockNumber) -> None:
+    def mark_scanned(self, search: SearchKey, block: BlockNumber) -> None:
         """Record that all blocks before `block` are settled and contain no match."""
-        self._next.put_newest(search, block)
+        self._next_block.put_newest(search, block)
 
 
 @dataclass(frozen=True, slots=True)
 class EventSearch:
     """Searches for the events and deliveries that one phase attempt waits for."""
 
-    code: CodeRun
+    code: Invocation
     chain: Chain
     handlers: Handlers
     deliveries: Address | None
     """Address of the `Deliveries` contract, which calls consumer contracts."""
-    searched: Searched
+    cache: SearchCache
 
-    async def find(self, condition: Condition, last: BlockNumber) -> Found:
+    async def find(self, condition: Condition, last: BlockNumber) -> FoundEvents:
         """Return the awaited events and deliveries that have occurred up to block `last`."""
-        found: Found = {}
+        found: FoundEvents = {}
         slot = self.code.request.slot
         for event in chain_events(condition):
             topics = tuple(topic if any(topic) else None for topic in event.topics)
             filtered = event if isinstance(event, FilteredEvent) else None
             filter_index = None if filtered is None else filtered.place
             search = slot, self.code.evidence.view.started_block, event.emitter, topics, filter_index
-            if (log := await self._first(search, last, filtered)) is not None:
+            if (log := await self._first_match(search, last, filtered)) is not None:
                 found[event] = log
         for awaited in awaited_deliveries(condition):
-            producer = await self._given_by(awaited.phase_index)
-            block = None if producer is None else await self._delivered(awaited, *producer, last)
+            producer = await self._result_producer(awaited.phase_index)
+            block = None if producer is None else await self._delivery_block(awaited, *producer, last)
             if block is not None:
                 found[awaited.event] = ChainLog(block, awaited.event.emitter, awaited.event.topics, b"")
         return found
 
-    async def _delivered(
+    async def _delivery_block(
         self, awaited: ResultDelivered, producer_index: PhaseIndex, since: BlockNumber, last: BlockNumber
     ) -> BlockNumber | None:
         """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
@@ -111,16 +113,16 @@ class EventSearch:
             # A remote delivery has no source-chain block that operators agree on, so use the attempt's start block.
             return (
                 view.started_block
-                if await self.searched.others.is_delivered(awaited.chain_id, *delivery_key)
+                if await self.cache.destination_chains.is_delivered(awaited.chain_id, *delivery_key)
                 else None
             )
         if self.deliveries is None:
             return None
         topics = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
-        log = await self._first((slot, since, self.deliveries, topics, None), last)
+        log = await self._first_match((slot, since, self.deliveries, topics, None), last)
         return None if log is None else log.block
 
-    async def _given_by(self, index: PhaseIndex) -> tuple[PhaseIndex, BlockNumber] | None:
+    async def _result_producer(self, index: PhaseIndex) -> tuple[PhaseIndex, BlockNumber] | None:
         """Return the index and start block of the phase that produced this phase's result, or None if there is no
         result.
 
@@ -136,23 +138,23 @@ class EventSearch:
             index = fallback
         return None
 
-    async def _first(
-        self, search: Search, last: BlockNumber, filtered: FilteredEvent | None = None
+    async def _first_match(
+        self, search: SearchKey, last: BlockNumber, filtered: FilteredEvent | None = None
     ) -> ChainLog | None:
         """Return the first log that matches the search and passes the workflow's event filter, if there is one."""
         _, _, emitter, topics, _ = search
         read = partial(self.chain.logs_matching, emitter, topics)
         view = self.code.evidence.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
-        settled = BlockNumber(last - SETTLED.blocks(block_s))
-        async for start, logs in in_ranges(read, self.searched.first(search), last):
+        settled = BlockNumber(last - SETTLED_SPAN.blocks(block_s))
+        async for start, logs in read_in_ranges(read, self.cache.next_block(search), last):
             # Save progress after each range, because the endpoint may fail before the scan ends.
-            self.searched.nothing_before(search, min(start, settled))
+            self.cache.mark_scanned(search, min(start, settled))
             match_index: int | None = 0
             if logs and filtered is not None:
-                events = [seen(log) for log in logs]
+                events = [to_seen_event(log) for log in logs]
                 match_index = await self.handlers.first_accepted(self.code, filtered, events)
             if logs and match_index is not None:
                 return logs[match_index]
-        self.searched.nothing_before(search, settled)
+        self.cache.mark_scanned(search, settled)
         return None

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from agent.chain_reads import ChainReads
-from agent.checks import Evidence
+from agent.checks import ChainSnapshot
 from agent.performers.code_files import CodeFiles
-from agent.performers.port import Performer, Reduction, Work
+from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
-from agent.stream_values import count_after, observed, readable
+from agent.stream_values import count_after, decode_stream_observations, encode_stream_observation
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -25,38 +25,38 @@ from messages.types import PhaseRequest, Proposal
 
 REDUCE_TIMEOUT_S = 10.0
 """Timeout for a reducer call. Reducers only do arithmetic over at most 1,024 values."""
-EVENTS_AT_ONCE = 256
+EVENT_BATCH_SIZE = 256
 """Maximum number of events passed to a workflow's event filter per call, so that other handlers can run in between."""
-READ_SHARE = 0.9
+READ_TIMEOUT_FRACTION = 0.9
 """Fraction of a handler's timeout after which its chain reads time out."""
 WATCH_TIMEOUT_S = 10.0
 """Timeout for evaluating a condition. Conditions are usually polled every few seconds, so a slower result is stale."""
 
 
 @dataclass(frozen=True, slots=True)
-class CodeRun:
+class Invocation:
     """The inputs for one invocation of workflow code."""
 
     request: PhaseRequest
-    evidence: Evidence
+    evidence: ChainSnapshot
     operator: Address
-    point: ReadPoint | None = None
+    read_point: ReadPoint | None = None
     """The block at which the code reads the chain. None if the code has no chain access."""
     awaited: SeenEvent | None = None
     """The event that satisfied the phase's trigger condition."""
     count: int = 0
     """The number of certified values that this operator has seen in the stream."""
 
-    def work(self, timeout_s: float, ends: ChainTime | None = None) -> Work:
+    def to_performer_call(self, timeout_s: float, ends: ChainTime | None = None) -> PerformerCall:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
         request, snapshot, chain = self.request, self.evidence, None
         slot, phase, view = request.slot, snapshot.phase, snapshot.view
-        if self.point is not None:
+        if self.read_point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
-            until = asyncio.get_running_loop().time() + timeout_s * READ_SHARE
-            at = self.point.at
-            chain = ChainReader(at.block, at.time, ChainReads(self.point, until))
-        return Work(
+            until = asyncio.get_running_loop().time() + timeout_s * READ_TIMEOUT_FRACTION
+            at = self.read_point.at
+            chain = ChainReader(at.block, at.time, ChainReads(self.read_point, until))
+        return PerformerCall(
             definition_hash=view.definition_hash,
             execution_id=slot.execution_id,
             phase_index=slot.phase_index,
@@ -73,7 +73,7 @@ class CodeRun:
             kind=slot.kind,
             awaited=self.awaited,
             chain=chain,
-            is_ahead=snapshot.is_ahead,
+            is_speculative=snapshot.is_speculative,
         )
 
 
@@ -86,7 +86,7 @@ class Handlers:
     files: CodeFiles = field(default_factory=CodeFiles)
     """Tracks the source files from which the handlers were loaded."""
 
-    async def run(self, code: CodeRun) -> bytes:
+    async def run(self, code: Invocation) -> bytes:
         """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
         `StreamValue`.
         """
@@ -97,43 +97,49 @@ class Handlers:
         now = snapshot.tick_time if slot.tick and snapshot.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
         max_bytes = MAX_OBSERVATION_BYTES if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
-        work = code.work(timeout_s, ends)
-        value = _bounded(await self.performer.perform(work, timeout_s), max_bytes)
+        work = code.to_performer_call(timeout_s, ends)
+        value = _require_max_size(await self.performer.perform(work, timeout_s), max_bytes)
         require_no_secret(value, work.public_inputs)
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
         tick_value = TickValue.decode(value)
-        return observed(tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.count)
+        return encode_stream_observation(
+            tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.count
+        )
 
-    async def watch(self, code: CodeRun) -> list[bytes] | None:
+    async def watch(self, code: Invocation) -> list[bytes] | None:
         """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None without one."""
-        return await self.performer.watch(code.work(self._watch_s), self._watch_s)
+        return await self.performer.watch(
+            code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
+        )
 
-    def look_every_s(self, request: PhaseRequest, snapshot: Evidence) -> int | None:
+    def look_every_s(self, request: PhaseRequest, snapshot: ChainSnapshot) -> int | None:
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
-        return self.performer.look_every_s(snapshot.view.definition_hash, request.slot.phase_index)
+        return self.performer.poll_interval_s(snapshot.view.definition_hash, request.slot.phase_index)
 
-    async def condition(self, code: CodeRun) -> Condition:
+    async def condition(self, code: Invocation) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        return await self.performer.condition(code.work(self._watch_s), self._watch_s)
+        return await self.performer.condition(
+            code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
+        )
 
     async def first_accepted(
-        self, code: CodeRun, filtered: FilteredEvent, events: Sequence[SeenEvent]
+        self, code: Invocation, filtered: FilteredEvent, events: Sequence[SeenEvent]
     ) -> int | None:
         """Return the index of the first event that the condition's filter accepts, or None."""
-        for start in range(0, len(events), EVENTS_AT_ONCE):
-            batch = events[start : start + EVENTS_AT_ONCE]
-            work = code.work(self._watch_s)
-            accepted = await self.performer.first_accepted(work, filtered.place, batch, self._watch_s)
+        for start in range(0, len(events), EVENT_BATCH_SIZE):
+            batch = events[start : start + EVENT_BATCH_SIZE]
+            work = code.to_performer_call(self._watch_timeout_s)
+            accepted = await self.performer.first_accepted(work, filtered.place, batch, self._watch_timeout_s)
             if accepted is not None:
                 return start + accepted
         return None
 
     @property
-    def _watch_s(self) -> float:
+    def _watch_timeout_s(self) -> float:
         return min(self.timeout_s, WATCH_TIMEOUT_S)
 
-    async def reduce(self, proposal: Proposal, snapshot: Evidence) -> bytes:
+    async def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
         """Reduce the proposed observations to an encoded result, weighting them by the first stake weight type."""
         view, table, tick = snapshot.view, snapshot.table, proposal.slot.tick
         observations = [
@@ -142,7 +148,7 @@ class Handlers:
         ]
         streamed = None
         if tick and snapshot.schedule.keeps_latest:
-            streamed = readable(observations)
+            streamed = decode_stream_observations(observations)
             observations = [
                 (TickValue(False, stream_value.value).encode(), weight) for stream_value, weight in streamed
             ]
@@ -150,31 +156,33 @@ class Handlers:
         value = await self.performer.reduce(reduction, REDUCE_TIMEOUT_S)
         require_no_secret(value, (observation for observation, _ in observations))
         if tick == 0:
-            return _bounded(value, MAX_RESULT_BYTES)
+            return _require_max_size(value, MAX_RESULT_BYTES)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
-        _bounded(value, snapshot.schedule.largest_value)
+        _require_max_size(value, snapshot.schedule.max_value_bytes)
         if streamed is not None:
             return StreamValue(snapshot.schedule.due(tick), count_after(streamed, tick), value).encode()
-        return TickValue(_wish_to_stop(proposal, snapshot), value).encode()
+        return TickValue(_has_stop_quorum(proposal, snapshot), value).encode()
 
 
-def _wish_to_stop(proposal: Proposal, snapshot: Evidence) -> bool:
+def _has_stop_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> bool:
     """Return True if a stake quorum of the observations votes to end the series at this tick."""
-    stopping = [observation.operator for observation in proposal.observations if _stops(observation.value)]
+    stopping = [
+        observation.operator for observation in proposal.observations if _votes_to_stop(observation.value)
+    ]
     table = snapshot.table
     return bool(stopping) and quorum_reached(
         table.weight_of(stopping), table.total_weights, snapshot.view.consensus_threshold
     )
 
 
-def _stops(observed: bytes) -> bool:
+def _votes_to_stop(observed: bytes) -> bool:
     try:
         return TickValue.decode(observed).stop
     except ValueError:
         return False
 
 
-def _bounded(value: bytes, max_bytes: int) -> bytes:
+def _require_max_size(value: bytes, max_bytes: int) -> bytes:
     if len(value) > max_bytes:
         raise HandlerError(
             Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {max_bytes}."

@@ -7,7 +7,7 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric as Family
 
 from agent.self_check.membership import SetMembership
-from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
+from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from messages.types import (
     Attestation,
@@ -25,7 +25,7 @@ COMMON = CommonMetrics.for_node("agent")
 MESSAGES = Metric(
     "hourglass_agent_messages_total", MetricType.COUNTER, "Messages received from aggregators.", ("kind",)
 )
-ANSWERS = Metric(
+RESPONSES = Metric(
     "hourglass_agent_answers_total",
     MetricType.COUNTER,
     "Responses published on the bus, including resends.",
@@ -46,14 +46,14 @@ STEPS = Metric(
 DUTIES = Metric(
     "hourglass_agent_duties", MetricType.GAUGE, "Phase attempts and ticks in memory, finished ones included."
 )
-UNDER_WAY = Metric("hourglass_agent_steps_under_way", MetricType.GAUGE, "Steps in progress.")
-COUNTED = Metric(
+IN_FLIGHT = Metric("hourglass_agent_steps_under_way", MetricType.GAUGE, "Steps in progress.")
+SET_MEMBERSHIP = Metric(
     "hourglass_agent_operator_set_counts",
     MetricType.GAUGE,
     "1 if the operator and its key are in the operator set's latest table, otherwise 0.",
     ("operator_set",),
 )
-METRICS = (*COMMON.all, MESSAGES, ANSWERS, REFUSALS, STEPS, DUTIES, UNDER_WAY, COUNTED)
+METRICS = (*COMMON.all, MESSAGES, RESPONSES, REFUSALS, STEPS, DUTIES, IN_FLIGHT, SET_MEMBERSHIP)
 
 KINDS: Mapping[type[Message], str] = {
     PhaseRequest: "request",
@@ -65,8 +65,8 @@ KINDS: Mapping[type[Message], str] = {
     Attestation: "attestation",
     Refusal: "refusal",
 }
-READ = ("request", "report", "proposal", "tick", "series")
-SAID = ("observation", "attestation", "refusal")
+RECEIVED_KINDS = ("request", "report", "proposal", "tick", "series")
+RESPONSE_KINDS = ("observation", "attestation", "refusal")
 
 STEP_NAMES = ("recall", "check", "condition", "ticks", "handler", "reduce", "sign", "publish")
 
@@ -85,7 +85,7 @@ class MetricSources(Protocol):
         ...
 
     @property
-    def refused(self) -> Mapping[Reason, int]:
+    def refusal_counts(self) -> Mapping[Reason, int]:
         """The number of rejections and failures, by reason."""
         ...
 
@@ -103,27 +103,27 @@ class AgentMetrics:
         self._steps = STEPS.histogram()
         self._durations = {name: self._steps.labels(name) for name in STEP_NAMES}
 
-    def heard(self, message: Message) -> None:
+    def record_message(self, message: Message) -> None:
         """Count a received message."""
         self._messages[KINDS[type(message)]] += 1
 
-    def step_ended(self, name: str, seconds: float) -> None:
+    def record_step(self, name: str, seconds: float) -> None:
         """Record the duration of a step."""
         self._durations[name].observe(seconds)
 
-    def answered(self, response: Observation | Attestation | Refusal) -> None:
+    def record_response(self, response: Observation | Attestation | Refusal) -> None:
         """Count a published response."""
         self._messages[KINDS[type(response)]] += 1
 
     def families(self, node: MetricSources) -> Iterator[Family]:
         """Yield the current values of the agent-specific metrics."""
-        yield MESSAGES.counted({(kind,): self._messages[kind] for kind in READ})
-        yield ANSWERS.counted({(kind,): self._messages[kind] for kind in SAID})
-        yield reasons_counted(REFUSALS, node.refused)
+        yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in RECEIVED_KINDS})
+        yield RESPONSES.with_samples({(kind,): self._messages[kind] for kind in RESPONSE_KINDS})
+        yield count_by_reason(REFUSALS, node.refusal_counts)
         yield from self._steps.collect()
-        yield DUTIES.one(len(node.duties))
-        yield UNDER_WAY.one(node.under_way)
+        yield DUTIES.with_value(len(node.duties))
+        yield IN_FLIGHT.with_value(node.under_way)
         sets = node.membership.sets.items()
-        yield COUNTED.counted(
+        yield SET_MEMBERSHIP.with_samples(
             {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
         )

@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from agent.checks import Evidence
+from agent.checks import ChainSnapshot
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Tick
 from messages.types import PhaseRequest
 
 
-def next_tick(request: PhaseRequest, snapshot: Evidence) -> tuple[PhaseRequest, float] | None:
+def next_tick(request: PhaseRequest, snapshot: ChainSnapshot) -> tuple[PhaseRequest, float] | None:
     """Return a request for the next tick and the seconds until it is due, or None after the last tick.
 
     `request` must be a verified request for a tick that is already due.

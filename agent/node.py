@@ -25,23 +25,23 @@ from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
 from agent.duty import Duty
 from agent.expired_requests import is_expired
-from agent.journal.trusted_time import READ_EVERY_POLLS, stay_alive, vouch
+from agent.journal.trusted_time import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
-from agent.self_check.other_agents import OtherAgents
-from hourglass.bus.connect_retries import until_streams
-from hourglass.bus.port import Delivery, Notes
+from agent.self_check.other_agents import DuplicateAgentDetector
+from hourglass.bus.connect_retries import wait_for_streams
+from hourglass.bus.port import Delivery, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
 from hourglass.errors import DecodeError, SignerError
-from hourglass.monitoring.alerts.watch import telling_alerts
+from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
-from hourglass.monitoring.status_server import serving
-from hourglass.monitoring.tracing import NOBODY, Tracer
+from hourglass.monitoring.status_server import serve_status_api
+from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
@@ -59,9 +59,9 @@ THREADS = 32
 """Size of the thread pool for journal access, signing and pairing checks. Python's default depends on the CPU count: on
 a small machine, six requests to a slow remote key would block signing with all other keys.
 """
-KEYS_S = 1.0
+KEYS_TIMEOUT_S = 1.0
 """Timeout for fetching the signer's public keys. A whole readiness check must finish within 2 s."""
-MAX_UNDER_WAY = 1_024
+MAX_IN_FLIGHT = 1_024
 """Maximum number of messages handled concurrently. At the limit, the agent stops receiving until a message finishes."""
 
 log = structlog.get_logger(__name__)
@@ -89,19 +89,19 @@ async def run(
         confirmations=config.chain.confirmations,
         deliveries=None if config.chain.deliveries is None else Address.parse(config.chain.deliveries),
         public_keys=signer.public_keys,
-        is_committed=config.committed_to_judge,
+        is_committed_to_judge=config.committed_to_judge,
     )
     group = asyncio.TaskGroup()
     async with tracing(config.tracing, "agent", str(identity.operator)) as tracer:
         node = AgentNode(identity, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
-        journal = ReadinessCheck("journal", node.ask_journal, Reason.JOURNAL_UNAVAILABLE)
-        access = agent_access(identity.operator, sets_of(config))
+        journal = ReadinessCheck("journal", node.check_journal, Reason.JOURNAL_UNAVAILABLE)
+        access = agent_access(identity.operator, configured_operator_sets(config))
         dependencies = NodeDependencies(chain, bus, access)
-        membership_check = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
-        missed_phases_check = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
-        duplicate_check = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
+        membership_check = ReadinessCheck("operator sets", node.check_operator_sets, Reason.TABLE_UNAVAILABLE)
+        missed_phases_check = ReadinessCheck("phases", node.io.missed.check_ready, Reason.BUSY)
+        duplicate_check = ReadinessCheck("bus key", node.other_agents.check_ready, Reason.BUSY)
         readiness = Readiness(
-            node.obstacle,
+            node.not_ready_reason,
             (*dependencies.checks, journal, duplicate_check, membership_check, missed_phases_check),
         )
         exposition = Exposition(
@@ -109,17 +109,21 @@ async def run(
         )
         alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
-            serving(node, exposition, config.api) as port,
-            telling_alerts(config.alerts, exposition, alert_labels, node.membership.cause_of),
+            serve_status_api(node, exposition, config.api) as port,
+            send_alerts(config.alerts, exposition, alert_labels, node.membership.cause_of),
         ):
-            await until_streams(bus, STREAMS)
-            found_duplicate = await node.other_agents.until_alone(partial(node.listeners, config))
+            await wait_for_streams(bus, STREAMS)
+            found_duplicate = await node.other_agents.wait_until_alone(
+                partial(node.count_subscribers, config)
+            )
             # Check journal freshness only now: while this agent waited, another process may have signed with another
             # journal.
             head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
-            await vouch(chain, signer, 0 if found_duplicate else config.journal_trusted_s, head_age_s)
-            async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
-                await node.take_requests(config, ready, port)
+            await check_journal_freshness(
+                chain, signer, 0 if found_duplicate else config.journal_trusted_s, head_age_s
+            )
+            async with node.journal_heartbeat(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
+                await node.serve_requests(config, ready, port)
                 log.info("agent stops", operator=str(identity.operator), under_way=node.under_way)
 
 
@@ -149,22 +153,22 @@ class AgentStatus(TypedDict):
 class AgentNode:
     """Routes each message to the duty for its slot. Must be used only from the event loop."""
 
-    me: Identity
+    identity: Identity
     connections: Connections
     group: asyncio.TaskGroup
-    tracer: Tracer = NOBODY
+    tracer: Tracer = NOOP_TRACER
     duties: OrderedDict[ObservationSlot, Duty] = field(default_factory=OrderedDict)
     """Duties whose slot the chain or the journal has confirmed."""
     io: NodeIO = field(init=False)
     reports: ReportSigner = field(init=False)
     membership: SetMembership = field(default_factory=SetMembership)
-    other_agents: OtherAgents = field(default_factory=OtherAgents)
+    other_agents: DuplicateAgentDetector = field(default_factory=DuplicateAgentDetector)
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()
     """The task that receives requests. Empty while the agent is starting or stopping."""
-    signers_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
+    signer_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
     """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
     """The error from the latest journal heartbeat, or None if it succeeded."""
@@ -172,65 +176,70 @@ class AgentNode:
     """The number of messages being handled."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
     """Duties whose slot is not confirmed yet. Each is kept only while a task is handling one of its messages."""
-    _tasks_of: Counter[ObservationSlot] = field(default_factory=Counter)
-    _has_room: asyncio.Event = field(default_factory=asyncio.Event)
+    _task_counts: Counter[ObservationSlot] = field(default_factory=Counter)
+    _has_capacity: asyncio.Event = field(default_factory=asyncio.Event)
     """Set whenever an in-flight message finishes."""
-    _looks: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
+    _timers: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
     """Timers for the next condition poll or the next tick, by slot."""
 
     def __post_init__(self) -> None:
-        self.io = NodeIO(self.me, self.connections, self._look_later, self.tracer)
-        self.reports = ReportSigner(self.me, self.io)
+        self.io = NodeIO(self.identity, self.connections, self._schedule, self.tracer)
+        self.reports = ReportSigner(self.identity, self.io)
 
-    async def take_requests(
+    async def serve_requests(
         self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None, port: int | None = None
     ) -> None:
         """Subscribe to requests and handle them until `stopping` is set."""
         self.port = port
-        sets = sets_of(config)
+        sets = configured_operator_sets(config)
         async with (
             self.connections.bus.subscribe(*self._consumer(config)) as deliveries,
             asyncio.TaskGroup() as group,
         ):
             self.main_tasks = (group.create_task(self._receive_all(deliveries), name="requests"),)
             log.info(
-                "agent up", operator=str(self.me.operator), sets=[str(operator_set) for operator_set in sets]
+                "agent up",
+                operator=str(self.identity.operator),
+                sets=[str(operator_set) for operator_set in sets],
             )
             if ready is not None:
                 ready(self)
             try:
                 await self.stopping.wait()
             finally:
-                while self._looks:
-                    self._looks.popitem()[1].cancel()
+                while self._timers:
+                    self._timers.popitem()[1].cancel()
             tasks, self.main_tasks = self.main_tasks, ()
             for task in tasks:
                 task.cancel()
 
-    async def listeners(self, config: AgentConfig) -> int:
+    async def count_subscribers(self, config: AgentConfig) -> int:
         """Return the number of processes subscribed to this operator's requests. Raises BusError."""
-        return await self.connections.bus.listeners(*self._consumer(config))
+        return await self.connections.bus.count_listeners(*self._consumer(config))
 
-    def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], Notes]:
-        durable, subjects = agent_consumer(self.me.operator), requests_filter(sets_of(config))
-        return PHASES.name, durable, subjects, self.connections.handlers.files.notes
+    def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], MetadataProvider]:
+        durable, subjects = (
+            agent_consumer(self.identity.operator),
+            requests_filter(configured_operator_sets(config)),
+        )
+        return PHASES.name, durable, subjects, self.connections.handlers.files.bus_metadata
 
     async def _receive_all(self, deliveries: AsyncIterator[Delivery]) -> None:
         async for delivery in deliveries:
             await self.receive(delivery)
 
     @asynccontextmanager
-    async def noting_time(self, read_every_s: float) -> AsyncIterator[None]:
+    async def journal_heartbeat(self, read_every_s: float) -> AsyncIterator[None]:
         """Run the journal heartbeat for the duration of the context, which must include the graceful shutdown."""
         async with asyncio.TaskGroup() as group:
-            heartbeat = group.create_task(self._stay_alive(read_every_s), name="journal")
+            heartbeat = group.create_task(self._run_heartbeat(read_every_s), name="journal")
             try:
                 yield
             finally:
                 heartbeat.cancel()
 
-    async def _stay_alive(self, read_every_s: float) -> None:
-        async for failure in stay_alive(self.connections.chain, self.connections.signer, read_every_s):
+    async def _run_heartbeat(self, read_every_s: float) -> None:
+        async for failure in run_heartbeat(self.connections.chain, self.connections.signer, read_every_s):
             self.journal_failure = failure
 
     async def receive(self, delivery: Delivery) -> None:
@@ -240,67 +249,69 @@ class AgentNode:
             message = decode(delivery.data)
             check_subject(message, delivery.subject)
         except DecodeError as error:
-            refusals.note(error.reason, error.detail, subject=delivery.subject)
+            refusals.record(error.reason, error.detail, subject=delivery.subject)
         else:
             if is_expired(message, delivery.backlog_age_s):
-                self.io.missed.heard(message.slot)
+                self.io.missed.record_message(message.slot)
             elif isinstance(message, AggregatorMessage):
-                self.io.metrics.heard(message)
-                self.io.spans.heard(message, delivery.traceparent)
-                self.io.missed.heard(message.slot)
-                await self._answer(message)
+                self.io.metrics.record_message(message)
+                self.io.spans.start_message(message, delivery.traceparent)
+                self.io.missed.record_message(message.slot)
+                await self._dispatch(message)
             elif isinstance(message, ReportRequest):
-                self.io.metrics.heard(message)
-                self.reports.answer(message, self.group)
+                self.io.metrics.record_message(message)
+                self.reports.handle(message, self.group)
             else:
-                refusals.note(
+                refusals.record(
                     Reason.UNKNOWN_MESSAGE, "The message is not a request.", subject=delivery.subject
                 )
         # Acknowledge before the work is done. Aggregators resend unanswered requests, and safety depends on the
         # journal, not on redelivery by the bus.
         await delivery.ack()
 
-    async def _answer(self, message: AggregatorMessage) -> None:
+    async def _dispatch(self, message: AggregatorMessage) -> None:
         """Handle the message in a new task, after waiting for capacity."""
-        while self.under_way >= MAX_UNDER_WAY:
-            self._has_room.clear()
-            await self._has_room.wait()
+        while self.under_way >= MAX_IN_FLIGHT:
+            self._has_capacity.clear()
+            await self._has_capacity.wait()
         slot = message.slot
         duty = self.duty(slot.observation_slot if isinstance(slot, Slot) else slot)
-        self._start(duty, partial(duty.answer, message))
+        self._start(duty, partial(duty.handle, message))
 
     def duty(self, slot: ObservationSlot) -> Duty:
         """Return the slot's duty, creating it if needed. A new duty evicts nothing until its slot is confirmed."""
         duty = self.duties.get(slot) or self._unconfirmed.get(slot)
         if duty is None:
-            duty = self._unconfirmed[slot] = Duty(self.me, self.io, slot, self._keep)
+            duty = self._unconfirmed[slot] = Duty(self.identity, self.io, slot, self._confirm_duty)
         return duty
 
-    def _keep(self, duty: Duty) -> None:
+    def _confirm_duty(self, duty: Duty) -> None:
         slot = duty.slot
         if self._unconfirmed.get(slot) is not duty:
             return
         self.duties[slot] = self._unconfirmed.pop(slot)
         if slot.tick > MAX_TICKS:
             # A stream can tick every second for a week. Evict old ticks; the journal holds the recent signatures.
-            self._forget(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
+            self._evict(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
         if len(self.duties) > MAX_DUTIES:
-            others = (key for key, kept in self.duties.items() if not kept.is_worth_keeping and key != slot)
-            self._forget(next(others, next(iter(self.duties))))
+            others = (
+                key for key, kept in self.duties.items() if not kept.has_certified_ticks and key != slot
+            )
+            self._evict(next(others, next(iter(self.duties))))
 
-    def _forget(self, slot: ObservationSlot) -> None:
+    def _evict(self, slot: ObservationSlot) -> None:
         self.duties.pop(slot, None)
         self._unconfirmed.pop(slot, None)
         self.io.reader.forget(slot)
-        if (timer := self._looks.pop(slot, None)) is not None:
+        if (timer := self._timers.pop(slot, None)) is not None:
             timer.cancel()
 
     def _start(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         self.under_way += 1
-        self._tasks_of[duty.slot] += 1
-        self.group.create_task(self._finish(duty, work))
+        self._task_counts[duty.slot] += 1
+        self.group.create_task(self._run_duty_task(duty, work))
 
-    async def _finish(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
+    async def _run_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         try:
             await work()
         except Exception:
@@ -308,34 +319,34 @@ class AgentNode:
             log.exception(
                 "a duty failed", execution=duty.slot.execution_id.hex(), phase=duty.slot.phase_index
             )
-            self._forget(duty.slot)
+            self._evict(duty.slot)
         finally:
             self.under_way -= 1
-            self._tasks_of[duty.slot] -= 1
-            if not self._tasks_of[duty.slot]:
-                del self._tasks_of[duty.slot]
+            self._task_counts[duty.slot] -= 1
+            if not self._task_counts[duty.slot]:
+                del self._task_counts[duty.slot]
                 self._unconfirmed.pop(duty.slot, None)
-            self._has_room.set()
+            self._has_capacity.set()
 
-    def _look_later(self, request: PhaseRequest, after_s: float) -> None:
+    def _schedule(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule a condition poll or a tick. Uses a timer, not a task, so that shutdown does not wait for it."""
 
         def look() -> None:
-            self._looks.pop(request.slot, None)
+            self._timers.pop(request.slot, None)
             if request.slot.tick:
                 self._begin_tick(request)
             elif (duty := self.duties.get(request.slot)) is not None:
-                self._start(duty, partial(duty.look_again, request))
+                self._start(duty, partial(duty.poll_condition, request))
 
-        if (earlier := self._looks.pop(request.slot, None)) is not None:
+        if (earlier := self._timers.pop(request.slot, None)) is not None:
             earlier.cancel()
         if not self.stopping.is_set():
-            self._looks[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
+            self._timers[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
 
     def _begin_tick(self, request: PhaseRequest) -> None:
         """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request ticks."""
         series = self.duties.get(request.slot.at_tick(Tick(0)))
-        if self.under_way < MAX_UNDER_WAY and not (series is not None and series.has_stopped):
+        if self.under_way < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
             duty = self.duty(request.slot)
             self._start(duty, partial(duty.begin_tick, request))
 
@@ -344,49 +355,49 @@ class AgentNode:
     async def status(self) -> AgentStatus:
         """Return the node's status as JSON-serializable data."""
         return {
-            "agent": str(self.me.operator),
-            "chain_id": self.me.chain_id,
-            "state_machine": str(self.me.state_machine),
+            "agent": str(self.identity.operator),
+            "chain_id": self.identity.chain_id,
+            "state_machine": str(self.identity.state_machine),
             "duties": len(self.duties),
             "under_way": self.under_way,
-            "refused": {reason.code: count for reason, count in self.refused.items()},
+            "refused": {reason.code: count for reason, count in self.refusal_counts.items()},
             "changed_files": list(self.connections.handlers.files.changed),
-            "operator_sets": self.membership.told(),
+            "operator_sets": self.membership.status(),
         }
 
     @property
-    def refused(self) -> Mapping[Reason, int]:
+    def refusal_counts(self) -> Mapping[Reason, int]:
         """The number of rejections and failures, by reason."""
         return self.io.refusals.counts
 
-    def obstacle(self) -> Reason | None:
+    def not_ready_reason(self) -> Reason | None:
         """Return the reason why the node is not ready (stopping, starting or busy), or None."""
         if self.stopping.is_set():
             return Reason.STOPPING
         if not self.main_tasks:
             return Reason.STARTING
-        return Reason.BUSY if self.under_way >= MAX_UNDER_WAY else None
+        return Reason.BUSY if self.under_way >= MAX_IN_FLIGHT else None
 
-    async def with_keys(self) -> Identity:
+    async def identity_with_keys(self) -> Identity:
         """Return the agent's identity with the signer's current public keys."""
         # An unreachable signer is reported by the journal's check.
         with suppress(SignerError, TimeoutError):
-            async with asyncio.timeout(KEYS_S):
-                self.signers_keys = await asyncio.to_thread(self.connections.signer.ask_keys)
-        return replace(self.me, public_keys=self.signers_keys)
+            async with asyncio.timeout(KEYS_TIMEOUT_S):
+                self.signer_keys = await asyncio.to_thread(self.connections.signer.fetch_keys)
+        return replace(self.identity, public_keys=self.signer_keys)
 
-    async def ask_sets(self) -> None:
+    async def check_operator_sets(self) -> None:
         """Raise HourglassError if the operator's signature counts in none of its operator sets."""
-        self.membership.judge(await self.with_keys())
-        await self.membership.ask()
+        self.membership.evaluate(await self.identity_with_keys())
+        await self.membership.check_ready()
 
-    async def ask_journal(self) -> None:
+    async def check_journal(self) -> None:
         """Raise SignerError if the latest journal heartbeat failed."""
         if self.journal_failure is not None:
             raise self.journal_failure
 
 
-def sets_of(config: AgentConfig) -> tuple[OperatorSetId, ...]:
+def configured_operator_sets(config: AgentConfig) -> tuple[OperatorSetId, ...]:
     """Return the operator sets listed in the configuration."""
     return tuple(
         OperatorSetId(Address.parse(operator_set.avs), operator_set.number)

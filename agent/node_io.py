@@ -6,16 +6,16 @@ from dataclasses import dataclass, field
 import structlog
 
 from agent.causes import CauseChecks
-from agent.checks import Evidence, Identity, Objection, ReportEvidence
-from agent.condition import Met, judge
-from agent.duty import Answer
-from agent.event_search import Searched
-from agent.handlers import CodeRun, Handlers
+from agent.checks import ChainSnapshot, Identity, Rejection, ReportSnapshot
+from agent.condition import ConditionMet, evaluate_condition
+from agent.duty import Response
+from agent.event_search import SearchCache
+from agent.handlers import Handlers, Invocation
 from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
 from agent.read_point import read_point_of
 from agent.refusal_log import RefusalLog
-from agent.remote_deliveries import OtherChains, WatchedChains
+from agent.remote_deliveries import DestinationChains, WatchedChains
 from agent.report_reader import ReportReader
 from agent.self_check.missed_phases import MissedPhases
 from agent.signer.port import OperatorSigner, SignedBefore
@@ -34,17 +34,17 @@ from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
-from hourglass.monitoring.tracing import NOBODY, Tracer
-from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
+from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
 from messages.types import PhaseRequest, Proposal, ReportRequest, TickCertificate
 from messages.wire import encode
 
-LookLater = Callable[[PhaseRequest, float], None]
+ScheduleRequest = Callable[[PhaseRequest, float], None]
 """Schedules a request to be passed back to its duty after the given number of seconds."""
 
-MAX_BUILT_ON = 4_096
+MAX_SPECULATION_BASES = 4_096
 """Maximum number of cached results that speculative phases were built on. Most are on-chain one block later."""
 
 MAX_STREAMS = 4_096
@@ -63,7 +63,7 @@ class Connections:
     handlers: Handlers
     mailbox: TaskMailbox | None = None
     """The `TaskMailbox` contract. If None, the agent executes only workflow phases."""
-    others: OtherChains = field(default_factory=WatchedChains)
+    destination_chains: DestinationChains = field(default_factory=WatchedChains)
     initiators: Accounts | None = None
     """None: only a workflow's creator is authorized to start its streams, or to cause its `after` executions."""
 
@@ -72,10 +72,10 @@ class Connections:
 class NodeIO:
     """An `OperatorIO` for all duties of one agent."""
 
-    me: Identity
+    identity: Identity
     connections: Connections
-    look_later: LookLater
-    tracer: Tracer = NOBODY
+    schedule: ScheduleRequest
+    tracer: Tracer = NOOP_TRACER
     reader: SlotReader = field(init=False)
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
@@ -84,43 +84,47 @@ class NodeIO:
     signing: NodeSigning = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
     """Encoded responses that are currently being published."""
-    _built_on: BoundedCache[tuple[ExecutionId, PhaseIndex], PhaseView] = field(
-        default_factory=lambda: BoundedCache(MAX_BUILT_ON)
+    _speculation_bases: BoundedCache[tuple[ExecutionId, PhaseIndex], PhaseView] = field(
+        default_factory=lambda: BoundedCache(MAX_SPECULATION_BASES)
     )
     """The most recent results that speculative phases were built on."""
-    _counts: BoundedCache[ObservationSlot, int] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
+    _stream_counts: BoundedCache[ObservationSlot, int] = field(
+        default_factory=lambda: BoundedCache(MAX_STREAMS)
+    )
     """The number of certified values in each recently active stream."""
-    _searched: Searched = field(init=False)
+    _search_cache: SearchCache = field(init=False)
     _reports: ReportReader = field(init=False)
     _causes: CauseChecks = field(init=False)
     _queue: SigningQueue = field(default_factory=SigningQueue)
-    _checks: SharedChecks = field(default_factory=SharedChecks)
+    _checks: BatchVerifier = field(default_factory=BatchVerifier)
 
     def __post_init__(self) -> None:
         self.reader = SlotReader(
-            self.connections.chain, self.connections.mailbox, is_committed=self.me.is_committed
+            self.connections.chain, self.connections.mailbox, is_committed=self.identity.is_committed_to_judge
         )
         self.missed = MissedPhases(self.connections.chain)
-        self.spans = AgentSpans(self.me.operator, self.tracer)
-        self._searched = Searched(self.connections.others)
+        self.spans = AgentSpans(self.identity.operator, self.tracer)
+        self._search_cache = SearchCache(self.connections.destination_chains)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
-        self._reports = ReportReader(self.connections.chain, self.me.confirmations)
+        self._reports = ReportReader(self.connections.chain, self.identity.confirmations)
         authorization = Authorization(self.connections.chain, self.connections.initiators)
-        self._causes = CauseChecks(self.connections.chain, authorization, self.me.confirmations)
+        self._causes = CauseChecks(self.connections.chain, authorization, self.identity.confirmations)
 
     @step("recall")
-    async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
+    async def recall(self, slot: ObservationSlot) -> SignedBefore | Rejection:
         """Return what the journal holds for the slot. Skips the disk read if the Bloom filter rules the slot out."""
         signer = self.connections.signer
         try:
-            if not signer.may_recall(slot):
+            if not signer.may_have_signed(slot):
                 return SignedBefore(None, ())
-            return await self._queue.ask(signer, signer.recall, slot)
+            return await self._queue.submit(signer, signer.recall, slot)
         except SignerError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
     @step("check")
-    async def look(self, slot: ObservationSlot, message: Message) -> Evidence | ReportEvidence | Objection:
+    async def read_snapshot(
+        self, slot: ObservationSlot, message: Message
+    ) -> ChainSnapshot | ReportSnapshot | Rejection:
         """Read the slot's state from the chain."""
         try:
             with self._queue.expecting():
@@ -130,85 +134,93 @@ class NodeIO:
                 follows_tick = isinstance(message, Proposal | TickCertificate)
                 return await self.reader.read(slot, follows_tick, certified or ())
         except ChainError as error:
-            return Objection(error.reason, error.detail, error.advice)
+            return Rejection(error.reason, error.detail, error.advice)
 
-    async def check_cause(self, origin: Origin) -> bytes | Objection | None:
+    async def check_cause(self, origin: Origin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution."""
         try:
             return await self._causes.check(origin)
         except ChainError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
     @step("condition")
-    async def judge(self, request: PhaseRequest, snapshot: Evidence) -> Met | Objection:
+    async def evaluate_condition(
+        self, request: PhaseRequest, snapshot: ChainSnapshot
+    ) -> ConditionMet | Rejection:
         """Evaluate the phase's trigger condition."""
         try:
-            code = CodeRun(request, snapshot, self.me.operator)
-            return await judge(code, self.reader.chain, self.connections.handlers, self.me, self._searched)
+            code = Invocation(request, snapshot, self.identity.operator)
+            return await evaluate_condition(
+                code, self.reader.chain, self.connections.handlers, self.identity, self._search_cache
+            )
         except (HandlerError, ChainError) as error:
-            return Objection(error.reason, error.detail, error.advice)
+            return Rejection(error.reason, error.detail, error.advice)
 
-    def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
+    def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule `Duty.begin_tick`."""
-        self.look_later(request, after_s)
+        self.schedule(request, after_s)
 
-    def look_again_later(self, request: PhaseRequest, snapshot: Evidence) -> bool:
+    def schedule_condition_poll(self, request: PhaseRequest, snapshot: ChainSnapshot) -> bool:
         """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""
         after_s = self.connections.handlers.look_every_s(request, snapshot)
         if after_s is not None:
-            self.look_later(request, after_s)
+            self.schedule(request, after_s)
         return after_s is not None
 
     @step("handler")
-    async def work(self, request: PhaseRequest, snapshot: Evidence, met: Met) -> bytes | Objection:
+    async def run_handler(
+        self, request: PhaseRequest, snapshot: ChainSnapshot, met: ConditionMet
+    ) -> bytes | Rejection:
         """Run the phase's handler and return its encoded value. For a tick, also schedule the next tick."""
-        chain, identity = self.reader.chain, self.me
+        chain, identity = self.reader.chain, self.identity
         if request.slot.tick and (following := next_tick(request, snapshot)) is not None:
-            self.look_later(*following)
+            self.schedule(*following)
         try:
             with self._queue.expecting():
                 point = None
-                if not snapshot.is_ahead:
+                if not snapshot.is_speculative:
                     point = await read_point_of(
                         request.slot, snapshot, chain, met.held_since, identity.confirmations
                     )
-                count = self._counts.get(request.slot.at_tick(Tick(0)), 0)
+                count = self._stream_counts.get(request.slot.at_tick(Tick(0)), 0)
                 return await self.connections.handlers.run(
-                    CodeRun(request, snapshot, identity.operator, point, met.awaited, count)
+                    Invocation(request, snapshot, identity.operator, point, met.awaited, count)
                 )
         except (HandlerError, ChainError) as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
     @step("reduce")
-    async def reduce(self, proposal: Proposal, snapshot: Evidence) -> bytes | Objection:
+    async def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes | Rejection:
         """Run the phase's reducer and return the encoded result."""
         try:
             return await self.connections.handlers.reduce(proposal, snapshot)
         except HandlerError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
     @step("ticks")
-    async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
+    async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the aggregate signatures of all ticks are valid."""
         return await self._checks.are_signed(ticks, scope, default_backend())
 
-    def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
+    def record_speculation_base(
+        self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
+    ) -> None:
         """Remember results in memory. After a restart a speculation may be wasted, which costs one block."""
         for index, view in completed:
-            self._built_on.put_newest((execution, index), view)
+            self._speculation_bases.put_newest((execution, index), view)
 
-    def built_on(self, slot: ObservationSlot) -> PhaseView | None:
+    def speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
         """Return the latest state recorded for this phase by `record_speculation_base`."""
-        return self._built_on.get((slot.execution_id, slot.phase_index))
+        return self._speculation_bases.get((slot.execution_id, slot.phase_index))
 
-    def count_on(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
         """Record a stream's value count in memory. After a restart, other operators' counts apply until the next
         certificate.
         """
-        self._counts.put_newest(series, count)
+        self._stream_counts.put_newest(series, count)
 
     @step("publish")
-    async def publish(self, response: Answer) -> None:
+    async def publish(self, response: Response) -> None:
         """Publish a response, unless an identical one is in flight, so that resends do not add load to a slow bus."""
         data = encode(response)
         if data not in self._publishing:
@@ -218,12 +230,12 @@ class NodeIO:
                 with self.spans.publishing(response) as traceparent:
                     await self.connections.bus.publish(subject, data, traceparent)
             except BusError as error:
-                self.refusals.note(error.reason, error.detail, subject=subject)
+                self.refusals.record(error.reason, error.detail, subject=subject)
             finally:
                 self._publishing.discard(data)
-        self.metrics.answered(response)
-        self.missed.answered(response)
+        self.metrics.record_response(response)
+        self.missed.record_response(response)
 
-    def report(self, slot: ObservationSlot, rejection: Objection) -> None:
+    def log_rejection(self, slot: ObservationSlot, rejection: Rejection) -> None:
         """Count and log a rejection."""
-        self.refusals.note(rejection.reason, rejection.detail, slot=slot, advice=rejection.advice)
+        self.refusals.record(rejection.reason, rejection.detail, slot=slot, advice=rejection.advice)

@@ -8,10 +8,10 @@ trigger that it waited for.
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from agent.checks import Evidence
+from agent.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -28,7 +28,7 @@ from hourglass.workflow.trigger_conditions import (
     TimeThreshold,
 )
 
-GUESSES = 8
+MAX_INTERPOLATION_STEPS = 8
 """Number of interpolation steps when searching for a block by timestamp, before falling back to bisection."""
 
 
@@ -50,7 +50,7 @@ class ReadPoint:
     """Confirmations that the block needs before it is read. After a reorg, operators could read different state."""
 
 
-def newest(chain: Chain, view: PhaseView) -> ReadPoint:
+def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:
     """Return the block at which the phase was last read. Used for observations, which may differ between operators."""
     return ReadPoint(chain, ReadBlock(view.block, view.as_of))
 
@@ -61,25 +61,29 @@ def attempt_start(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoin
 
 
 async def read_point_of(
-    slot: ObservationSlot, snapshot: Evidence, chain: Chain, held_since: ReadBlock | None, confirmations: int
+    slot: ObservationSlot,
+    snapshot: ChainSnapshot,
+    chain: Chain,
+    held_since: ReadBlock | None,
+    confirmations: int,
 ) -> ReadPoint | None:
     """Return the block at which a phase's handler reads. Raises ChainError.
 
     Returns None for a TaskMailbox task, because the mailbox does not record a task's block. For a condition that
-    operators watch, `held_since` is the result of `first_held`.
+    operators watch, `locked_since` is the result of `first_held`.
     """
     view = snapshot.view
     if slot.kind is ContractKind.TASK:
         return None
     if PLANS[view.phase_type].observes:
-        return newest(chain, view)
+        return latest_read_point(chain, view)
     if snapshot.phase.options.trigger_mode is TriggerMode.SOURCE:
-        held_since = await _triggered(slot, chain)
+        held_since = await _trigger_block(slot, chain)
     started = attempt_start(chain, view, confirmations)
     return started if held_since is None else replace(started, at=held_since)
 
 
-async def _triggered(slot: ObservationSlot, chain: Chain) -> ReadBlock:
+async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
     """Return the block in which a trigger source activated the phase, or else the attempt's first block."""
     view = await chain.phase(slot.execution_id, slot.phase_index)
     if view is None:
@@ -94,9 +98,9 @@ async def _triggered(slot: ObservationSlot, chain: Chain) -> ReadBlock:
     async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
         return await chain.logs_matching(chain.state_machine, topics, first, last)
 
-    async for _, logs in in_ranges(read, view.started_block, view.block, newest_first=True):
+    async for _, logs in read_in_ranges(read, view.started_block, view.block, newest_first=True):
         if logs:
-            return await _moment(logs[-1].block, chain)
+            return await _fetch_block(logs[-1].block, chain)
     return ReadBlock(view.started_block, view.started_at)
 
 
@@ -121,7 +125,7 @@ async def first_held(
                 any_of = [await since(part) for part in conditions]
                 return min((part for part in any_of if part is not None), default=None)
             case TimeThreshold(when):
-                found_at = await first_from(ChainTime(when), started, now, chain)
+                found_at = await first_block_at_or_after(ChainTime(when), started, now, chain)
                 return None if found_at is None else found_at.block
             case BlockThreshold(number):
                 return BlockNumber(number) if number <= now.block else None
@@ -132,10 +136,12 @@ async def first_held(
                 return started.block
 
     block = await since(condition)
-    return started if block is None or block <= started.block else await _moment(block, chain)
+    return started if block is None or block <= started.block else await _fetch_block(block, chain)
 
 
-async def first_from(when: ChainTime, early: ReadBlock, late: ReadBlock, chain: Chain) -> ReadBlock | None:
+async def first_block_at_or_after(
+    when: ChainTime, early: ReadBlock, late: ReadBlock, chain: Chain
+) -> ReadBlock | None:
     """Return the first block from `early` to `late` whose timestamp is at least `when`, or None if there is none."""
     if when <= early.time:
         return early
@@ -145,9 +151,9 @@ async def first_from(when: ChainTime, early: ReadBlock, late: ReadBlock, chain: 
     while late.block - early.block > 1:
         # Invariant: early.time < when <= late.time.
         blocks, seconds = late.block - early.block, late.time - early.time
-        step = blocks // 2 if guesses >= GUESSES else (when - early.time) * blocks // seconds
+        step = blocks // 2 if guesses >= MAX_INTERPOLATION_STEPS else (when - early.time) * blocks // seconds
         guesses += 1
-        middle = await _moment(BlockNumber(early.block + min(max(step, 1), blocks - 1)), chain)
+        middle = await _fetch_block(BlockNumber(early.block + min(max(step, 1), blocks - 1)), chain)
         if middle.time < when:
             early = middle
         else:
@@ -155,7 +161,7 @@ async def first_from(when: ChainTime, early: ReadBlock, late: ReadBlock, chain: 
     return late
 
 
-async def _moment(number: BlockNumber, chain: Chain) -> ReadBlock:
+async def _fetch_block(number: BlockNumber, chain: Chain) -> ReadBlock:
     block = await chain.block(number)
     if block is None:
         raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.common.logger import RepeatedLines
+from hourglass.common.logger import LogRateLimiter
 from hourglass.reasons import Fault, Reason
 
 log = structlog.get_logger(__name__)
@@ -17,9 +17,9 @@ class RefusalLog:
     """Counts and logs one agent's rejections and failures."""
 
     counts: Counter[Reason] = field(default_factory=Counter)
-    repeated: RepeatedLines = field(default_factory=RepeatedLines)
+    repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
 
-    def note(
+    def record(
         self,
         reason: Reason,
         detail: str,

@@ -9,11 +9,11 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex, WorkflowId
 
-MAX_NUMBERS = 1_024
+MAX_CACHED_NUMBERS = 1_024
 """Maximum number of cached execution sequence numbers. Looking a number up again requires some hashing."""
 
 
-class OtherChains(Protocol):
+class DestinationChains(Protocol):
     """This operator's view of deliveries on destination chains."""
 
     async def is_delivered(
@@ -47,16 +47,16 @@ class DestinationChain(Protocol):
 class WatchedChains:
     """The destination chains listed in the agent's `chains` setting."""
 
-    home: ExecutionNumbers | None = None
+    source: ExecutionNumbers | None = None
     """The source chain's `Deliveries` contract, which stores each execution's sequence number."""
     remotes: Mapping[ChainId, DestinationChain] = field(default_factory=dict)
-    _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_NUMBERS))
+    _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_CACHED_NUMBERS))
 
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
     ) -> bool:
         """Check delivery at the destination chain's latest block. A delivery that is reorged out is submitted again."""
-        if self.home is None or chain_id not in self.remotes:
+        if self.source is None or chain_id not in self.remotes:
             raise ChainError(
                 Reason.DELIVERIES_UNKNOWN, f"Chain {chain_id} is not listed in the agent's `chains` setting."
             )
@@ -64,11 +64,11 @@ class WatchedChains:
         # Verify the endpoint first (cached): an endpoint for the wrong chain would report on the wrong contract.
         await remote.terms()
         if execution_id not in self._numbers:
-            self._numbers[execution_id] = await self.home.number_of(execution_id)
+            self._numbers[execution_id] = await self.source.number_of(execution_id)
         return await remote.is_delivered(workflow_id, phase_index, self._numbers[execution_id])
 
 
-class NoOtherChains:
+class AlwaysDelivered:
     """A stub for tests and replays that treats every cross-chain result as delivered."""
 
     async def is_delivered(

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from agent.checks import Objection, ReportEvidence
+from agent.checks import Rejection, ReportSnapshot
 from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import in_words
+from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.report_finality import completed_by, last_final_block
 from hourglass.errors import RevertedError
@@ -33,7 +33,7 @@ class ReportReader:
     confirmations: int
     """The operator's minimum number of confirmations. A workflow's creator can require more."""
 
-    async def read(self, request: ReportRequest) -> ReportEvidence | Objection:
+    async def read(self, request: ReportRequest) -> ReportSnapshot | Rejection:
         """Return the report that the request points to. Raises ChainError."""
         table = await self.chain.operator_table(
             request.operator_set, ReferenceTimestamp(request.slot.attempt)
@@ -41,9 +41,9 @@ class ReportReader:
         # Read before the report, so that its lifetime counts from a time at which the creator had not changed it.
         view = await self.chain.phase(request.execution_id, request.phase_index)
         if view is None:
-            return Objection(Reason.RESULT_NOT_FINAL, "The chain has no such execution or phase.")
+            return Rejection(Reason.RESULT_NOT_FINAL, "The chain has no such execution or phase.")
         found = await self._report(request)
-        if isinstance(found, Objection):
+        if isinstance(found, Rejection):
             return found
         report, fields = found
         required = fields[CONSUMER][CONFIRMATIONS]
@@ -52,8 +52,8 @@ class ReportReader:
                 return rejection
             # The first read may have come from a fork that was reorged out before the finality check.
             if await self._report(request) != found:
-                return Objection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
-        return ReportEvidence(
+                return Rejection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
+        return ReportSnapshot(
             table,
             signable_reports(request.operator_set, report, fields, view.as_of),
             request.execution_id,
@@ -61,7 +61,7 @@ class ReportReader:
             (view.block, view.as_of),
         )
 
-    async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Objection:
+    async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""
         contract, reports = load_contract("Reports"), request.slot.state_machine
         report_key = request.chain_id, request.execution_id, request.phase_index, request.number
@@ -69,15 +69,17 @@ class ReportReader:
             report = await self.chain.call_latest(
                 reports, contract.call("reportOf", *report_key, request.result)
             )
-            (fields,) = contract.answer("reportOf", report)
+            (fields,) = contract.decode_result("reportOf", report)
         except RevertedError as error:
             name, fields = contract.error(error.data)
-            return Objection(Reason.RESULT_NOT_FINAL, in_words(name, fields) if name else error.detail)
+            return Rejection(
+                Reason.RESULT_NOT_FINAL, format_contract_error(name, fields) if name else error.detail
+            )
         except ValueError as error:
-            return Objection(Reason.CONTRACT_MISSING, f"{reports} is not a Reports contract: {error}.")
+            return Rejection(Reason.CONTRACT_MISSING, f"{reports} is not a Reports contract: {error}.")
         return report, fields
 
-    async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Objection | None:
+    async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Rejection | None:
         """Check the result against the creator's and the operator's confirmations. Raises ChainError."""
         last = min(
             await last_final_block(self.chain, required, view.block),
@@ -87,6 +89,6 @@ class ReportReader:
             self.chain, request.execution_id, request.phase_index, view, request.result, last
         ):
             return None
-        return Objection(
+        return Rejection(
             Reason.RESULT_NOT_FINAL, f"The result is not in the final blocks, which end at {last}."
         )

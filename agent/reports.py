@@ -12,14 +12,14 @@ from typing import Protocol
 
 import structlog
 
-from agent.checks import Identity, Objection, check_address
+from agent.checks import Identity, Rejection, check_address
 from agent.signer.port import SignedBefore
 from agent.verification.pipeline import PipelineIO, verify
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from messages.types import Attestation, Refusal, ReportRequest
 
-MAX_UNDER_WAY = 64
+MAX_IN_FLIGHT = 64
 """Maximum number of reports signed concurrently. Further requests are dropped, and aggregators resend them."""
 
 log = structlog.get_logger(__name__)
@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 class ReportIO(PipelineIO, Protocol):
     """The I/O needed to sign reports. Implemented by `agent.node_io.NodeIO`."""
 
-    async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
+    async def recall(self, slot: ObservationSlot) -> SignedBefore | Rejection:
         """Return what the journal holds for this slot."""
         ...
 
@@ -36,7 +36,7 @@ class ReportIO(PipelineIO, Protocol):
         """Publish a response to the aggregators."""
         ...
 
-    def report(self, slot: ObservationSlot, rejection: Objection) -> None:
+    def log_rejection(self, slot: ObservationSlot, rejection: Rejection) -> None:
         """Record a rejection in the operator's log and metrics."""
         ...
 
@@ -45,48 +45,50 @@ class ReportIO(PipelineIO, Protocol):
 class ReportSigner:
     """Handles one operator's cross-chain report requests. Must be used only from the event loop."""
 
-    me: Identity
+    identity: Identity
     io: ReportIO
-    _under_way: set[ReportRequest] = field(default_factory=set)
+    _in_flight: set[ReportRequest] = field(default_factory=set)
     """In-flight requests, without sender fields. Keyed by content, so a forged request cannot block the real one for
     its slot.
     """
 
-    def answer(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
+    def handle(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
         """Handle the request in a new task of the group. Duplicates of an in-flight request share its response."""
-        is_wanted = not request.wanted or self.me.operator in request.wanted
+        is_wanted = not request.wanted or self.identity.operator in request.wanted
         request = replace(request, wanted=(), aggregator=ZERO_ADDRESS)
-        if is_wanted and request not in self._under_way and len(self._under_way) < MAX_UNDER_WAY:
-            self._under_way.add(request)
-            group.create_task(self._answer(request))
+        if is_wanted and request not in self._in_flight and len(self._in_flight) < MAX_IN_FLIGHT:
+            self._in_flight.add(request)
+            group.create_task(self._sign_and_publish(request))
 
-    async def _answer(self, request: ReportRequest) -> None:
+    async def _sign_and_publish(self, request: ReportRequest) -> None:
         try:
-            rejection = check_address(request.slot, self.me)
+            rejection = check_address(request.slot, self.identity)
             if rejection is not None:
                 # The request is for another chain or contract, so no aggregator is waiting for a refusal.
-                self.io.report(request.slot, rejection)
+                self.io.log_rejection(request.slot, rejection)
                 return
-            signed = await self._signed(request)
-            if isinstance(signed, Objection):
-                self.io.report(request.slot, signed)
-                await self.io.publish(signed.refusal(request.slot, request.operator_set, self.me.operator))
+            signed = await self._get_or_sign(request)
+            if isinstance(signed, Rejection):
+                self.io.log_rejection(request.slot, signed)
+                await self.io.publish(
+                    signed.to_refusal(request.slot, request.operator_set, self.identity.operator)
+                )
             else:
                 await self.io.publish(signed)
         except Exception:
             # Isolate the failure, so that one report cannot cancel the other tasks in the group.
             log.exception("a report failed", report=request.slot.execution_id.hex())
         finally:
-            self._under_way.discard(request)
+            self._in_flight.discard(request)
 
-    async def _signed(self, request: ReportRequest) -> Attestation | Objection:
+    async def _get_or_sign(self, request: ReportRequest) -> Attestation | Rejection:
         """Return the journaled signature, or verify the report and sign it."""
         journaled = await self.io.recall(request.slot)
-        if isinstance(journaled, Objection):
+        if isinstance(journaled, Rejection):
             return journaled
         if journaled.attestations:
             return journaled.attestations[0]
-        verified = await verify(request, self.me, self.io)
-        if isinstance(verified, Objection):
+        verified = await verify(request, self.identity, self.io)
+        if isinstance(verified, Rejection):
             return verified
         return await verified.attest(verified.evidence.signable[request.slot.execution_id])

@@ -8,47 +8,47 @@ from collections.abc import Mapping
 from itertools import pairwise
 
 from agent.checks import (
-    Evidence,
+    ChainSnapshot,
     Identity,
-    Objection,
-    check_depth,
+    Rejection,
+    check_confirmations,
     check_membership,
     check_phase,
     check_proposer,
     check_round,
-    unless,
+    reject_unless,
 )
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, has_quorum
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import CertifiedValue, ended_at
+from hourglass.workflow.series import CertifiedValue, final_tick
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import SeriesProposal, TickCertificate
 
 
-def scope_of(slot: ObservationSlot, snapshot: Evidence) -> TickScope:
+def scope_of(slot: ObservationSlot, snapshot: ChainSnapshot) -> TickScope:
     """Return the on-chain values that the tick signatures of this phase attempt commit to."""
     view = snapshot.view
     return TickScope(slot, view.inputs_hash, snapshot.table, view.consensus_threshold)
 
 
-def check_tick_certificate(message: TickCertificate, snapshot: Evidence) -> Objection | None:
+def check_tick_certificate(message: TickCertificate, snapshot: ChainSnapshot) -> Rejection | None:
     """Apply all rules for a tick certificate except signature verification."""
     return (
         check_phase(message, snapshot.view)
-        or _check_ticking(message.slot.tick, snapshot)
-        or _check_claim(message.certified, message.slot, snapshot)
+        or _check_series_slot(message.slot.tick, snapshot)
+        or _check_certified_tick(message.certified, message.slot, snapshot)
     )
 
 
 def check_series_proposal(
     proposal: SeriesProposal,
-    snapshot: Evidence,
+    snapshot: ChainSnapshot,
     identity: Identity,
     known: Mapping[Tick, CertifiedTick],
-) -> Objection | None:
+) -> Rejection | None:
     """Apply all rules for a series proposal except verification of the tick signatures.
 
     `known` holds the tick certificates that this agent has already verified.
@@ -56,24 +56,24 @@ def check_series_proposal(
     view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
-        or check_depth(slot, snapshot, identity)
+        or check_confirmations(slot, snapshot, identity)
         or check_membership(snapshot.table, identity)
-        or _check_ticking(slot.tick, snapshot)
+        or _check_series_slot(slot.tick, snapshot)
         or check_round(slot, snapshot)
         or check_proposer(proposal, view)
         or _check_order(proposal, snapshot)
-        or _check_claims(proposal, snapshot)
+        or _check_proposed_ticks(proposal, snapshot)
         or _check_end(proposal, snapshot)
-        or check_nothing_left_out(proposal, known, snapshot)
+        or check_no_ticks_omitted(proposal, known, snapshot)
     )
 
 
-def series_bytes(proposal: SeriesProposal, snapshot: Evidence) -> bytes:
+def series_bytes(proposal: SeriesProposal, snapshot: ChainSnapshot) -> bytes:
     """Encode the result of a verified series proposal. All honest operators compute the same bytes."""
-    return snapshot.schedule.result(_values(proposal, snapshot), Tick(proposal.ticks))
+    return snapshot.schedule.result(_certified_values(proposal, snapshot), Tick(proposal.ticks))
 
 
-def _values(proposal: SeriesProposal, snapshot: Evidence) -> dict[Tick, CertifiedValue]:
+def _certified_values(proposal: SeriesProposal, snapshot: ChainSnapshot) -> dict[Tick, CertifiedValue]:
     schedule = snapshot.schedule
     return {
         certified_tick.tick: schedule.certified_value(certified_tick.value)
@@ -81,36 +81,36 @@ def _values(proposal: SeriesProposal, snapshot: Evidence) -> dict[Tick, Certifie
     }
 
 
-def _check_ticking(tick: Tick, snapshot: Evidence) -> Objection | None:
-    return unless(
+def _check_series_slot(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
+    return reject_unless(
         PLANS[snapshot.view.phase_type].ticks and tick == 0,
         Reason.WRONG_TICK,
         f"A series message cannot refer to tick {tick} of a {snapshot.view.phase_type.name} phase.",
     )
 
 
-def _check_order(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
+def _check_order(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
     ticks = [certified_tick.tick for certified_tick in proposal.certified]
     if snapshot.schedule.keeps_latest and len(ticks) > 1:
-        return Objection(
+        return Rejection(
             Reason.WRONG_SERIES, "The phase keeps only the latest value, but the proposal has several ticks."
         )
     rising = all(before < after for before, after in pairwise(ticks))
-    return unless(
+    return reject_unless(
         rising and (not ticks or ticks[-1] <= proposal.ticks),
         Reason.WRONG_SERIES,
         "The proposed ticks are not in ascending order, or exceed the series length.",
     )
 
 
-def _check_claims(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
+def _check_proposed_ticks(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
     slot, now = proposal.slot.observation_slot, snapshot.tick_time + TOLERANCE_S
     for certified_tick in proposal.certified:
-        rejection = _check_claim(certified_tick, slot, snapshot)
+        rejection = _check_certified_tick(certified_tick, slot, snapshot)
         # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
         # certificates skip this check, because they are sent only once and this agent's endpoint may lag by a block.
         if rejection is None and now < snapshot.schedule.due(certified_tick.tick):
-            rejection = Objection(
+            rejection = Rejection(
                 Reason.TICK_NOT_DUE,
                 f"Tick {certified_tick.tick} is not due at time {int(snapshot.tick_time)}.",
             )
@@ -119,39 +119,41 @@ def _check_claims(proposal: SeriesProposal, snapshot: Evidence) -> Objection | N
     return None
 
 
-def _check_claim(
-    certified_tick: CertifiedTick, slot: ObservationSlot, snapshot: Evidence
-) -> Objection | None:
+def _check_certified_tick(
+    certified_tick: CertifiedTick, slot: ObservationSlot, snapshot: ChainSnapshot
+) -> Rejection | None:
     schedule = snapshot.schedule
     if not 1 <= certified_tick.tick <= schedule.ticks:
-        return Objection(Reason.WRONG_TICK, f"The phase has no tick {certified_tick.tick}.")
+        return Rejection(Reason.WRONG_TICK, f"The phase has no tick {certified_tick.tick}.")
     try:
         schedule.certified_value(certified_tick.value)
     except ValueError as error:
-        return Objection(Reason.WRONG_SERIES, f"Tick {certified_tick.tick}: {error}.")
-    return unless(
+        return Rejection(Reason.WRONG_SERIES, f"Tick {certified_tick.tick}: {error}.")
+    return reject_unless(
         has_quorum(certified_tick, scope_of(slot, snapshot)),
         Reason.TICK_NOT_CERTIFIED,
         f"The signers of tick {certified_tick.tick} do not form a stake quorum.",
     )
 
 
-def _check_end(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
-    ends = ended_at(snapshot.schedule, _values(proposal, snapshot), snapshot.tick_time + TOLERANCE_S)
+def _check_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+    ends = final_tick(
+        snapshot.schedule, _certified_values(proposal, snapshot), snapshot.tick_time + TOLERANCE_S
+    )
     if ends is None:
-        return Objection(
+        return Rejection(
             Reason.SERIES_NOT_OVER, f"The series has not ended at time {int(snapshot.tick_time)}."
         )
-    return unless(
+    return reject_unless(
         ends == proposal.ticks,
         Reason.WRONG_SERIES,
         f"The series ends with tick {ends}, not {proposal.ticks}.",
     )
 
 
-def check_nothing_left_out(
-    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], snapshot: Evidence
-) -> Objection | None:
+def check_no_ticks_omitted(
+    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], snapshot: ChainSnapshot
+) -> Rejection | None:
     """Check that the proposal includes every tick that this agent has seen certified.
 
     If the phase keeps only the latest value, the proposed tick must be at least as recent.
@@ -160,4 +162,6 @@ def check_nothing_left_out(
     if claimed and snapshot.schedule.keeps_latest:
         claimed |= {tick for tick in known if tick <= max(claimed)}
     left_out = sorted(tick for tick in known if tick <= proposal.ticks and tick not in claimed)
-    return unless(not left_out, Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}.")
+    return reject_unless(
+        not left_out, Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}."
+    )

@@ -5,7 +5,7 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from agent.checks import Evidence, check_tick
+from agent.checks import ChainSnapshot, check_tick
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
@@ -23,7 +23,7 @@ MAX_EXECUTIONS = 1_024
 """Maximum number of cached execution start times."""
 MAX_SLOTS = 4_096
 """Maximum number of open slots tracked. Matches the node's limit on duties."""
-SHARED_S = 1.0
+SNAPSHOT_REUSE_S = 1.0
 """How long the steps of a stream's tick can reuse one chain read. This is within normal RPC endpoint lag."""
 
 
@@ -43,9 +43,11 @@ class SlotReader:
         default_factory=lambda: BoundedCache(MAX_SLOTS)
     )
     """For source-triggered slots, the inputs hash and the earliest block at which this node saw it."""
-    _began: BoundedCache[ExecutionId, ChainTime] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
+    _execution_starts: BoundedCache[ExecutionId, ChainTime] = field(
+        default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
+    )
     """The start times of the latest executions with speculative phases."""
-    _streams: OrderedDict[ObservationSlot, tuple[Evidence, float]] = field(default_factory=OrderedDict)
+    _streams: OrderedDict[ObservationSlot, tuple[ChainSnapshot, float]] = field(default_factory=OrderedDict)
     """Each stream's latest snapshot and the loop time at which it was read, oldest first."""
 
     def forget(self, slot: ObservationSlot) -> None:
@@ -55,7 +57,7 @@ class SlotReader:
 
     async def read(
         self, slot: ObservationSlot, follows_tick: bool = False, certified: Sequence[PhaseCertificate] = ()
-    ) -> Evidence:
+    ) -> ChainSnapshot:
         """Return the slot's state.
 
         Args:
@@ -68,22 +70,24 @@ class SlotReader:
             ChainError: The endpoint fails, cannot simulate, or knows no such phase or task.
         """
         if certified and slot.kind is ContractKind.PHASE:
-            speculative = await self._speculative(slot, certified)
+            speculative = await self._read_speculative(slot, certified)
             if speculative is not None:
                 return speculative
-        snapshot = self._streams_read(slot) if follows_tick else None
+        snapshot = self._cached_stream_snapshot(slot) if follows_tick else None
         if snapshot is None:
-            snapshot = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
+            snapshot = await (
+                self._read_task(slot) if slot.kind is ContractKind.TASK else self._read_phase(slot)
+            )
             clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
         else:
             # Another read may have seen a newer block meanwhile.
-            clock = self.tick_clock.now_without_news(self.chain.clock())
+            clock = self.tick_clock.now_from_last_head(self.chain.clock())
         snapshot = replace(snapshot, clock=clock)
-        return replace(snapshot, known_s=self._known_s(slot, snapshot))
+        return replace(snapshot, open_for_s=self._seconds_open(slot, snapshot))
 
-    async def _speculative(
+    async def _read_speculative(
         self, slot: ObservationSlot, certified: Sequence[PhaseCertificate]
-    ) -> Evidence | None:
+    ) -> ChainSnapshot | None:
         """Simulate the certificates. Return None unless the phase is pending and they would start it."""
         indices = (slot.phase_index, *sorted({certificate.phase_index for certificate in certified}))
         views = await self.chain.phases_after(slot.execution_id, certified, indices, before=indices)
@@ -101,7 +105,7 @@ class SlotReader:
             for index, other in zip(indices[1:], others, strict=True)
             if other.status is PhaseStatus.COMPLETED
         )
-        snapshot = await self._evidence(slot, view)
+        snapshot = await self._build_snapshot(slot, view)
         # Confirmations count in real blocks. Most clients simulate in the next block, some in the latest.
         started = max(other.started_block for other in real_others)
         view = replace(view, block=BlockNumber(max(view.block - 1, started)), started_block=started)
@@ -109,14 +113,14 @@ class SlotReader:
         return replace(snapshot, view=view, execution_start=began, builds_on=completed)
 
     async def _execution_start(self, execution_id: ExecutionId) -> ChainTime:
-        if execution_id not in self._began:
+        if execution_id not in self._execution_starts:
             execution = await self.chain.execution(execution_id)
             if execution is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION)
-            self._began.put_newest(execution_id, execution.started_at)
-        return self._began[execution_id]
+            self._execution_starts.put_newest(execution_id, execution.started_at)
+        return self._execution_starts[execution_id]
 
-    def _known_s(self, slot: ObservationSlot, snapshot: Evidence) -> float:
+    def _seconds_open(self, slot: ObservationSlot, snapshot: ChainSnapshot) -> float:
         """Return the seconds since a chain read first showed the slot open. Messages can name a slot long before it
         opens.
         """
@@ -127,11 +131,11 @@ class SlotReader:
             self._open_since.put_newest(slot, now)
         return 0.0
 
-    async def _phase(self, slot: ObservationSlot) -> Evidence:
+    async def _read_phase(self, slot: ObservationSlot) -> ChainSnapshot:
         view = await self.chain.phase(slot.execution_id, slot.phase_index)
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        snapshot = await self._evidence(slot, view)
+        snapshot = await self._build_snapshot(slot, view)
         # Only pending phases are signed speculatively, so only the first attempt is affected.
         if self.is_committed and slot.tick == 0 and slot.attempt == 1:
             snapshot = replace(snapshot, speculation_since=await self._execution_start(slot.execution_id))
@@ -139,25 +143,25 @@ class SlotReader:
             now = asyncio.get_running_loop().time()
             self._streams[slot.at_tick(Tick(0))] = snapshot, now
             self._streams.move_to_end(slot.at_tick(Tick(0)))
-            while next(iter(self._streams.values()))[1] < now - SHARED_S:
+            while next(iter(self._streams.values()))[1] < now - SNAPSHOT_REUSE_S:
                 self._streams.popitem(last=False)
         return snapshot
 
-    def _streams_read(self, slot: ObservationSlot) -> Evidence | None:
+    def _cached_stream_snapshot(self, slot: ObservationSlot) -> ChainSnapshot | None:
         snapshot, read_at = self._streams.get(slot.at_tick(Tick(0)), (None, 0.0))
-        return snapshot if asyncio.get_running_loop().time() <= read_at + SHARED_S else None
+        return snapshot if asyncio.get_running_loop().time() <= read_at + SNAPSHOT_REUSE_S else None
 
-    async def _evidence(self, slot: ObservationSlot, view: PhaseView) -> Evidence:
+    async def _build_snapshot(self, slot: ObservationSlot, view: PhaseView) -> ChainSnapshot:
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
         workflow = await self.chain.workflow(view.workflow_id)
         if workflow is None or workflow.definition_hash != view.definition_hash:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         phase = workflow.definition.phases[slot.phase_index]
         if phase.options.trigger_mode is TriggerMode.SOURCE:
-            view = replace(view, started_block=self._triggered_by(slot, view))
-        return Evidence(view, table, phase)
+            view = replace(view, started_block=self._trigger_block(slot, view))
+        return ChainSnapshot(view, table, phase)
 
-    def _triggered_by(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
+    def _trigger_block(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
         """Return the earliest block at which this node saw the trigger. The contract stores only the attempt's start
         block.
         """
@@ -167,12 +171,12 @@ class SlotReader:
             self._triggered.put_newest(slot, (view.inputs_hash, block))
         return block
 
-    async def _task(self, slot: ObservationSlot) -> Evidence:
+    async def _read_task(self, slot: ObservationSlot) -> ChainSnapshot:
         task = None if self.mailbox is None else await self.mailbox.task(slot.execution_id)
         if task is None:
             raise ChainError(Reason.TASK_UNKNOWN)
         table = await self.chain.operator_table(task.operator_set, task.reference_timestamp)
-        return Evidence(view_of(task), table, definition_of(task))
+        return ChainSnapshot(view_of(task), table, definition_of(task))
 
 
 def _is_open(slot: ObservationSlot, view: PhaseView) -> bool:

@@ -9,9 +9,9 @@ so operators accept only the form that the schedule waits for.
 from dataclasses import dataclass, field
 from functools import partial
 
-from agent.checks import Objection
+from agent.checks import Rejection
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
@@ -20,9 +20,9 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_result
 
-MAX_JUDGED = 1_024
+MAX_CACHED_VERDICTS = 1_024
 """Maximum number of cached verdicts. Evicted executions are checked again."""
-MAX_RESUMED = 8
+MAX_RESUMPTIONS = 8
 """Maximum number of schedule resumptions to trace back when looking for the state at an execution's start."""
 BLOCKS_PER_SECOND = 8
 """Initial block range when searching for an execution that started in the same second as its event. Base produces five
@@ -31,53 +31,53 @@ blocks per second.
 
 
 @dataclass(slots=True)
-class StartingEvents:
+class StartingEventChecks:
     """Checks each execution against its schedule's state at the start. The owner may pause and resume the schedule
     later.
     """
 
     chain: Chain
-    _judged: BoundedCache[tuple[ExecutionId, Block], Objection | None] = field(
-        default_factory=lambda: BoundedCache(MAX_JUDGED)
+    _verdicts: BoundedCache[tuple[ExecutionId, Block], Rejection | None] = field(
+        default_factory=lambda: BoundedCache(MAX_CACHED_VERDICTS)
     )
     """Verdicts by execution and event block. A reorg that changes their order also changes that block's hash."""
 
     async def check(
         self, execution_id: ExecutionId, event: StartingEvent, at: BlockNumber, seen: BlockNumber
-    ) -> Objection | None:
+    ) -> Rejection | None:
         """Return None if the execution may act on the event. Raises ChainError.
 
         `at` is the event's block, `seen` the latest block.
         """
-        event_block = await _block(self.chain, at)
+        event_block = await _fetch_block(self.chain, at)
         key = execution_id, event_block
-        if key in self._judged:
-            return self._judged[key]
-        execution, head = await self.chain.execution(execution_id), await _block(self.chain, seen)
+        if key in self._verdicts:
+            return self._verdicts[key]
+        execution, head = await self.chain.execution(execution_id), await _fetch_block(self.chain, seen)
         if execution is None:
             raise ChainError(
                 Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{execution_id.hex()} yet."
             )
         if await _started_before(self.chain, execution, event_block, head):
             # Not cached: the verdict may rest on a log that the endpoint has omitted.
-            return Objection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
+            return Rejection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
         if is_result(event.topics) and await _awaits_logs(self.chain, execution.initiator, head):
             detail = (
                 f"Schedule {execution.initiator} awaits the result as logged, without its workflow and phase."
             )
-            return self._keep(key, Objection(Reason.EVENT_UNSEEN, detail))
+            return self._cache_verdict(key, Rejection(Reason.EVENT_UNSEEN, detail))
         rejection = await _check_not_late(self.chain, execution, event_block, head)
         if rejection is None:
-            return self._keep(key, None)
+            return self._cache_verdict(key, None)
         # Not cached: a reorg may still move the start, or the schedule's resumption.
         return rejection
 
-    def _keep(self, key: tuple[ExecutionId, Block], rejection: Objection | None) -> Objection | None:
-        self._judged[key] = rejection
+    def _cache_verdict(self, key: tuple[ExecutionId, Block], rejection: Rejection | None) -> Rejection | None:
+        self._verdicts[key] = rejection
         return rejection
 
 
-async def _block(chain: Chain, number: BlockNumber) -> Block:
+async def _fetch_block(chain: Chain, number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
         raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")
@@ -93,17 +93,17 @@ async def _started_before(chain: Chain, execution: ExecutionView, event_block: B
         return execution.started_at < event_block.timestamp
     # Several blocks may share this second, and the contract stores no start block: retries overwrite those of phases.
     read, size = partial(chain.events_about, execution.execution_id), RangeSize(BLOCKS_PER_SECOND)
-    async for first, events in in_ranges(read, event_block.number, head.number, size=size):
+    async for first, events in read_in_ranges(read, event_block.number, head.number, size=size):
         if any(isinstance(logged.event, WorkflowExecutionStarted) for logged in events):
             return False
-        if (await _block(chain, first)).timestamp > execution.started_at:
+        if (await _fetch_block(chain, first)).timestamp > execution.started_at:
             break
     return True
 
 
 async def _check_not_late(
     chain: Chain, execution: ExecutionView, event_block: Block, head: Block
-) -> Objection | None:
+) -> Rejection | None:
     """Reject an event that exceeded the maximum age when the execution started, or that predates its schedule."""
     age_s = execution.started_at - event_block.timestamp
     if age_s > MAX_EVENT_AGE_S:
@@ -113,18 +113,18 @@ async def _check_not_late(
                 f"The execution started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} "
                 "s."
             )
-            return Objection(Reason.EVENT_TOO_OLD, detail)
-    since = await _since(chain, execution, event_block.number, head)
+            return Rejection(Reason.EVENT_TOO_OLD, detail)
+    since = await _schedule_start_if_after_event(chain, execution, event_block.number, head)
     if since is None:
         return None
     detail = (
         f"The event is in block {event_block.number}; schedule {execution.initiator} counts events from block "
         f"{since} on."
     )
-    return Objection(Reason.EVENT_UNSEEN, detail)
+    return Rejection(Reason.EVENT_UNSEEN, detail)
 
 
-async def _since(
+async def _schedule_start_if_after_event(
     chain: Chain, execution: ExecutionView, event: BlockNumber, seen: Block
 ) -> BlockNumber | None:
     """Return the block from which the schedule accepted events at the execution's start, if the event is older.
@@ -133,10 +133,10 @@ async def _since(
     a resumption.
     """
     since = await chain.schedule_since(execution.initiator, seen)
-    for _ in range(MAX_RESUMED):
+    for _ in range(MAX_RESUMPTIONS):
         if since is None or since <= event:
             return None
-        began, before = await _block(chain, since), await _block(chain, BlockNumber(since - 1))
+        began, before = await _fetch_block(chain, since), await _fetch_block(chain, BlockNumber(since - 1))
         if execution.started_at >= began.timestamp:
             return since
         try:
@@ -154,7 +154,7 @@ async def _awaits_logs(chain: Chain, initiator: Address, seen: Block) -> bool:
     if await chain.schedule_since(initiator, seen) is None:
         return False
     try:
-        ((*_, topics),) = contract.answer(
+        ((*_, topics),) = contract.decode_result(
             "terms", await chain.call_at(initiator, contract.call("terms"), seen)
         )
     except (RevertedError, ValueError):

@@ -12,26 +12,28 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
-from hourglass.workflow.streams import LARGEST_VALUE, StreamValue
+from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamValue
 
-Weighted = tuple[bytes, StakeWeight]
+WeightedObservation = tuple[bytes, StakeWeight]
 """An operator's encoded observation, and its stake."""
 
 
-def observed(value: bytes, stop: bool, due: ChainTime, count: int) -> bytes:
+def encode_stream_observation(value: bytes, stop: bool, due: ChainTime, count: int) -> bytes:
     """Encode a stream observation. `count` is the number of certified values seen so far. Raises HandlerError."""
     if stop:
         raise HandlerError(
             Reason.HANDLER_FAILED,
             'The handler raised EarlyStop, but a phase with keep="latest" runs until its timeout.',
         )
-    if len(value) > LARGEST_VALUE:
-        detail = f"The value has {len(value)} bytes; the limit is {LARGEST_VALUE}."
+    if len(value) > MAX_STREAM_VALUE_BYTES:
+        detail = f"The value has {len(value)} bytes; the limit is {MAX_STREAM_VALUE_BYTES}."
         raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
     return StreamValue(due, count, value).encode()
 
 
-def readable(observations: Sequence[Weighted]) -> list[tuple[StreamValue, StakeWeight]]:
+def decode_stream_observations(
+    observations: Sequence[WeightedObservation],
+) -> list[tuple[StreamValue, StakeWeight]]:
     """Decode stream observations, skipping malformed ones. Raises HandlerError if all are malformed."""
     found = []
     for raw, weight in observations:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
-from agent.checks import Objection
+from agent.checks import Rejection
 from agent.metrics import AgentMetrics
 from agent.tracing import AgentSpans
 
@@ -32,8 +32,8 @@ def step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
             clock = asyncio.get_running_loop().time
             began = clock()
             outcome = await method(self, *args, **options)
-            self.metrics.step_ended(name, clock() - began)
-            self.spans.step_ended(name, began, outcome.reason if isinstance(outcome, Objection) else None)
+            self.metrics.record_step(name, clock() - began)
+            self.spans.record_step(name, began, outcome.reason if isinstance(outcome, Rejection) else None)
             return outcome
 
         return timed

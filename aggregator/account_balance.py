@@ -8,17 +8,17 @@ from typing import TypeVar
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.metrics import BALANCE, CREDITED, FOR_STRANGERS, GAS, SPENT, WEI_PER_ETHER
+from aggregator.metrics import BALANCE, CREDITED, GAS, SPENT, UNSPONSORED_SPEND, WEI_PER_ETHER
 from aggregator.non_signer_proofs import GasCosts
 from hourglass.chain.calls import FeeQuote
-from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.measured_gas import submission_gas
-from hourglass.chain.transactions.pricing import plan, worst_cost
+from hourglass.chain.transactions.pricing import max_cost_wei, plan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError
-from hourglass.monitoring.readiness import ANSWER_S
+from hourglass.monitoring.readiness import CHECK_TIMEOUT_S
 from hourglass.reasons import Reason
 
 WEI_PER_GWEI = 10**9
@@ -35,14 +35,14 @@ class AccountBalance:
     balance_wei: int | None = None
     """The last balance that was read, or None before the first successful read."""
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Read the balance from the chain, keeping the previous value if the read fails."""
-        balance_wei = await self._answer(self.chain.balance(self.sender.account.address))
+        balance_wei = await self._read_or_none(self.chain.balance(self.sender.account.address))
         self.balance_wei = self.balance_wei if balance_wei is None else balance_wei
 
-    async def ask(self, costs: RecentRead[GasCosts]) -> None:
+    async def check_funds(self, costs: CachedRead[GasCosts]) -> None:
         """Raise ChainError if the account cannot currently pay for a result submission."""
-        _, gas_costs = await asyncio.gather(self.look(), self._answer(costs.read()))
+        _, gas_costs = await asyncio.gather(self.refresh(), self._read_or_none(costs.read()))
         if self.balance_wei is None or gas_costs is None:
             return
         quote, slot_gas = gas_costs
@@ -55,22 +55,22 @@ class AccountBalance:
             problem.detail = f"{sender.account.address} has {problem.detail}"
             raise problem
 
-    async def ask_listed(self) -> None:
+    async def check_allowlisted(self) -> None:
         """Raise ChainError if the account is missing from the state machine's aggregator allowlist.
 
         Agents reject proposals from an aggregator that is not allowlisted.
         """
-        me, listed = self.sender.account.address, await self._answer(self.chain.aggregators())
+        me, listed = self.sender.account.address, await self._read_or_none(self.chain.aggregators())
         if listed is not None and me not in listed:
             raise ChainError(Reason.AGGREGATOR_UNLISTED, f"The aggregator's account is {me}.")
 
-    async def _answer(self, read: Awaitable[T]) -> T | None:
+    async def _read_or_none(self, read: Awaitable[T]) -> T | None:
         """Await a chain read. Return None if it fails, times out, or the endpoint serves the wrong chain.
 
         The node's separate readiness check for the chain reports those failures.
         """
         with suppress(ChainError, TimeoutError):
-            async with asyncio.timeout(0.9 * ANSWER_S):
+            async with asyncio.timeout(0.9 * CHECK_TIMEOUT_S):
                 value = await read
                 await self.chain.check_id()
                 return value
@@ -78,12 +78,12 @@ class AccountBalance:
 
     def families(self) -> Iterator[Family]:
         """Yield the balance and spending as metric families."""
-        yield BALANCE.one(None if self.balance_wei is None else self.balance_wei / WEI_PER_ETHER)
+        yield BALANCE.with_value(None if self.balance_wei is None else self.balance_wei / WEI_PER_ETHER)
         spending = self.sender.spending
-        yield GAS.one(spending.gas_used)
-        yield SPENT.one(spending.spent_wei / WEI_PER_ETHER)
-        yield CREDITED.one(spending.credited_wei / WEI_PER_ETHER)
-        yield FOR_STRANGERS.one(spending.strangers_wei / WEI_PER_ETHER)
+        yield GAS.with_value(spending.gas_used)
+        yield SPENT.with_value(spending.spent_wei / WEI_PER_ETHER)
+        yield CREDITED.with_value(spending.credited_wei / WEI_PER_ETHER)
+        yield UNSPONSORED_SPEND.with_value(spending.third_party_wei / WEI_PER_ETHER)
 
 
 def payment_problem(
@@ -93,7 +93,7 @@ def payment_problem(
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}"
     # Ethereum nodes require a balance that covers the maximum fee, even though the actual fee is lower.
-    if balance_wei < worst_cost(plan(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
+    if balance_wei < max_cost_wei(plan(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
         return ChainError(Reason.INSUFFICIENT_FUNDS, f"{summary}.")
     if quote.base_fee_wei > max_fee_gwei * WEI_PER_GWEI:
         charged = quote.base_fee_wei / WEI_PER_GWEI

@@ -26,12 +26,17 @@ from aggregator.streams import Streams
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import Exposition
-from hourglass.monitoring.status_server import Watched, json_answer, refuse_websites, serving
+from hourglass.monitoring.status_server import (
+    MonitoredNode,
+    large_json_response,
+    reject_dns_rebinding,
+    serve_status_api,
+)
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex
 
 
-class Observable(Watched, Protocol):
+class StatusApiNode(MonitoredNode, Protocol):
     """The read-only view of the node that the status API uses."""
 
     def evidence(self) -> list[dict[str, Any]]:
@@ -45,7 +50,7 @@ class Observable(Watched, Protocol):
 
 @asynccontextmanager
 async def serve_status(
-    node: Observable,
+    node: StatusApiNode,
     approvals: Approvals,
     exposition: Exposition,
     config: ApiConfig | None,
@@ -56,18 +61,18 @@ async def serve_status(
     """Serve the status API for the duration of the context, and yield its port (None if the API is off)."""
 
     async def evidence(_: web.Request) -> web.Response:
-        return await json_answer(node.evidence())
+        return await large_json_response(node.evidence())
 
     async def execution(request: web.Request) -> web.Response:
         execution_id = parse_execution_id(request.match_info["id"])
-        status = node.execution_status(execution_id) | {"approvals": approvals.given_for(execution_id)}
-        return await json_answer(status)
+        status = node.execution_status(execution_id) | {"approvals": approvals.for_execution(execution_id)}
+        return await large_json_response(status)
 
     async def approve(request: web.Request) -> web.Response:
         execution_id = parse_execution_id(request.match_info["id"])
-        phase, approval = _approval(await request.text())
+        phase, approval = _parse_approval(await request.text())
         try:
-            signer = await approvals.hand_in(execution_id, phase, approval)
+            signer = await approvals.submit(execution_id, phase, approval)
         except ConfigError as error:
             refusal = {"reason": error.reason.code, "detail": error.detail}
             return web.json_response(refusal, status=HTTPStatus.CONFLICT)
@@ -78,7 +83,7 @@ async def serve_status(
             return web.json_response(refusal, status=HTTPStatus.SERVICE_UNAVAILABLE)
         return web.json_response({"signer": str(signer)})
 
-    guarded = refuse_websites if console is None else console.guarded_data
+    guarded = reject_dns_rebinding if console is None else console.guarded_data
     routes = [
         web.get("/executions/{id}", guarded(execution)),
         web.post("/executions/{id}/approvals", guarded(approve)),
@@ -89,12 +94,12 @@ async def serve_status(
             raise TypeError(f"The handler of {route.path} must be a function, not a class-based view.")
         routes.append(web.route(route.method, route.path, guarded(route.handler), **route.kwargs))
     if streams is not None:
-        guard_stream = refuse_websites if console is None else console.guarded
+        guard_stream = reject_dns_rebinding if console is None else console.guarded
         # Disable HEAD: on an event stream, such a request would never complete.
         routes += [
             web.get(path, guard_stream(handler), allow_head=False) for path, handler in stream_routes(streams)
         ]
-    async with serving(
+    async with serve_status_api(
         node, exposition, config, routes + (console.routes if console else []), guarded
     ) as port:
         try:
@@ -117,7 +122,7 @@ def parse_execution_id(text: str) -> ExecutionId:
     return ExecutionId(raw)
 
 
-def _approval(body: str) -> tuple[PhaseIndex, bytes]:
+def _parse_approval(body: str) -> tuple[PhaseIndex, bytes]:
     try:
         match json.loads(body):
             case {"phase": int(phase), "approval": str(approval)} if phase >= 0:

@@ -15,13 +15,13 @@ from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import verified_approvals
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
-from hourglass.records.approvals import approvals_of
+from hourglass.records.approvals import multisig_conditions
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.execution import OPEN
 from hourglass.workflow.identifiers import Address, Attempt, Digest, ExecutionId, PhaseIndex
 
-PATIENCE_S = 2.0
+DEFINITION_TIMEOUT_S = 2.0
 """Timeout for reading a workflow definition that is not cached yet."""
 MAX_CONTRACT_CHECKS = 20
 CHECK_WINDOW_S = 60.0
@@ -35,10 +35,10 @@ class Approvals:
     """The approvals submitted to this aggregator, by phase attempt and signer."""
 
     source: PhaseSource
-    _given: dict[AttemptId, dict[Address, bytes]] = field(default_factory=dict)
+    _by_attempt: dict[AttemptId, dict[Address, bytes]] = field(default_factory=dict)
     _checked_at: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_CONTRACT_CHECKS))
 
-    async def hand_in(self, execution_id: ExecutionId, index: PhaseIndex, approval: bytes) -> Address:
+    async def submit(self, execution_id: ExecutionId, index: PhaseIndex, approval: bytes) -> Address:
         """Verify and store an approval, and return its signer.
 
         Raises:
@@ -46,8 +46,11 @@ class Approvals:
                 not from an allowlisted approver for this attempt.
             ChainError: A contract account's signature cannot be checked at the moment.
         """
-        phase, started = await self._phase(execution_id, index), self._open(execution_id, index)
-        conditions = () if phase is None else approvals_of(phase)
+        phase, started = (
+            await self._phase_definition(execution_id, index),
+            self._open_attempt(execution_id, index),
+        )
+        conditions = () if phase is None else multisig_conditions(phase)
         if started is None or not conditions:
             raise ConfigError(Reason.NOT_WAITING, f"Phase {index} is not waiting for an approval.")
         digest = approval_digest(self.source.slot(started))
@@ -57,19 +60,19 @@ class Approvals:
             detail = f"The signature is not from an allowlisted approver for attempt {started.attempt}."
             raise ConfigError(Reason.UNAUTHORIZED, detail)
         ((approval, signer),) = valid.items()
-        earlier = self._given.get((execution_id, index, started.attempt), {}).get(signer, approval)
+        earlier = self._by_attempt.get((execution_id, index, started.attempt), {}).get(signer, approval)
         # Keep the shorter signature: anyone can pad a contract signature until it overflows the trigger data.
         if len(earlier) < len(approval) and await verified_approvals(
             [earlier], digest, approvers, self._contract_accepts
         ):
             return signer
-        self._given = {
-            attempt_id: given for attempt_id, given in self._given.items() if self._is_open(attempt_id)
+        self._by_attempt = {
+            attempt_id: given for attempt_id, given in self._by_attempt.items() if self._is_open(attempt_id)
         }
-        self._given.setdefault((execution_id, index, started.attempt), {})[signer] = approval
+        self._by_attempt.setdefault((execution_id, index, started.attempt), {})[signer] = approval
         return signer
 
-    def given_for(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    def for_execution(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Return the approvals stored for an execution's open attempts as JSON-compatible data."""
         return [
             {
@@ -77,7 +80,7 @@ class Approvals:
                 "attempt": attempt,
                 "approvals": {str(signer): "0x" + signature.hex() for signer, signature in given.items()},
             }
-            for (approved_execution, index, attempt), given in self._given.items()
+            for (approved_execution, index, attempt), given in self._by_attempt.items()
             if approved_execution == execution_id and self._is_open((approved_execution, index, attempt))
         ]
 
@@ -92,15 +95,15 @@ class Approvals:
         self._checked_at.append(now)
         return await self.source.chain.accepts_approval(digest, account, signature)
 
-    async def _phase(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseDefinition | None:
+    async def _phase_definition(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseDefinition | None:
         execution = self.source.history.running.get(execution_id)
         if execution is None:
             return None
-        definitions = await self.source.definitions.look_up([execution.workflow_id], PATIENCE_S)
+        definitions = await self.source.definitions.look_up([execution.workflow_id], DEFINITION_TIMEOUT_S)
         definition = definitions.get(execution.workflow_id)
         return definition.phases[index] if definition and index < len(definition.phases) else None
 
-    def _open(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseStarted | None:
+    def _open_attempt(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseStarted | None:
         """Return the start event of the phase's open attempt, or None if no attempt is open."""
         execution = self.source.history.running.get(execution_id)
         phase = None if execution is None else execution.phase(index)
@@ -108,5 +111,5 @@ class Approvals:
 
     def _is_open(self, attempt_id: AttemptId) -> bool:
         execution_id, index, attempt = attempt_id
-        started = self._open(execution_id, index)
+        started = self._open_attempt(execution_id, index)
         return started is not None and started.attempt == attempt

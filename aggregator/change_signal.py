@@ -16,7 +16,7 @@ class ChangeSignal:
     closed: bool = False
     """True once the node is shutting down and watchers should exit."""
 
-    def tell(self, execution_id: ExecutionId | None = None) -> None:
+    def notify(self, execution_id: ExecutionId | None = None) -> None:
         """Wake the watchers of an execution. With None, for a change to the node or chain, wake all watchers."""
         for event, wanted in self._watchers.items():
             if execution_id is None or wanted is None or wanted == execution_id:
@@ -25,10 +25,10 @@ class ChangeSignal:
     def close(self) -> None:
         """Mark the signal as closed and wake all watchers."""
         self.closed = True
-        self.tell()
+        self.notify()
 
     @contextmanager
-    def watched(self, execution_id: ExecutionId | None) -> Iterator[asyncio.Event]:
+    def watch(self, execution_id: ExecutionId | None) -> Iterator[asyncio.Event]:
         """Yield an event that is set when the execution changes, or on any change for None. The caller clears it."""
         event = asyncio.Event()
         self._watchers[event] = execution_id

@@ -2,13 +2,13 @@
 
 from pydantic import Field, model_validator
 
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import OtherChainConfig, check_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
-from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 
 
 class PaceConfig(StrictModel):
@@ -23,15 +23,15 @@ class PaceConfig(StrictModel):
     resubmit_s: float = Field(default=3.0, gt=0)
     redeliver_s: float = Field(default=15.0, gt=0)
 
-    def pace(self) -> Pace:
-        """Convert these settings to the `Pace` object that sessions use."""
-        return Pace(**self.model_dump())
+    def pace(self) -> TimingConfig:
+        """Convert these settings to the `TimingConfig` object that sessions use."""
+        return TimingConfig(**self.model_dump())
 
 
 class TasksConfig(StrictModel):
     """Settings for serving TaskMailbox tasks from `chain.task_mailbox`, in addition to workflows."""
 
-    avss: tuple[WrittenAddress, ...] = Field(min_length=1)
+    avss: tuple[ChecksummedAddress, ...] = Field(min_length=1)
     """The AVSs whose tasks the aggregator serves. All AVSs on a chain share one mailbox."""
 
 
@@ -42,7 +42,7 @@ class ConsoleConfig(StrictModel):
     """Path to a file containing the access token, at least 16 characters long. Without a token, the console accepts
     only local requests.
     """
-    names: dict[WrittenAddress, str] = Field(default={})
+    names: dict[ChecksummedAddress, str] = Field(default={})
     """Display names for operators, by address."""
 
 
@@ -67,7 +67,7 @@ class AggregatorConfig(StrictModel):
     """Destination chains to which the aggregator relays cross-chain reports."""
     deliver_unpaid: bool = True
     """Whether to deliver results to consumer contracts when the gas is not reimbursed."""
-    feeds_of: tuple[WrittenAddress, ...] = ()
+    feeds_of: tuple[ChecksummedAddress, ...] = ()
     """Allowlist of workflow creators whose stream feeds (`deliver_to`) this aggregator updates. The aggregator pays the
     gas on every chain and is not reimbursed.
     """
@@ -84,7 +84,7 @@ class AggregatorConfig(StrictModel):
     """Directory for evidence against operators that signed two results for one slot. `GET /evidence` serves the same
     evidence.
     """
-    judge: WrittenAddress | None = None
+    judge: ChecksummedAddress | None = None
     """Address of the `EquivocationJudge`. If set, the aggregator also collects evidence of equivocation across rounds,
     against operators that have committed to that contract.
     """

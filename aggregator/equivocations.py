@@ -17,24 +17,24 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.speculation import round_name
 
-MAX_KEPT = 256
+MAX_EVIDENCE_ENTRIES = 256
 """Maximum evidence entries in memory, one per operator and offense. The oldest are evicted."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
-class Accusations:
+class EvidenceStore:
     """The store of verified equivocation evidence. If `folder` is None, no files are written."""
 
     folder: Path | None = None
     found: BoundedCache[tuple[Address, Slot], Equivocation] = field(
-        default_factory=lambda: BoundedCache(MAX_KEPT)
+        default_factory=lambda: BoundedCache(MAX_EVIDENCE_ENTRIES)
     )
     found_at: float | None = None
     """Unix time at which the latest evidence was found."""
 
-    def keep(self, evidence: Equivocation) -> None:
+    def add(self, evidence: Equivocation) -> None:
         """Store verified evidence. Further evidence for the same operator and offense is ignored."""
         name = (evidence.operator, evidence.offence)
         if name in self.found:

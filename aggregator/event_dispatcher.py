@@ -14,20 +14,20 @@ from typing import Any, Protocol
 
 import structlog
 
-from aggregator.leader_rotation import insist
-from hourglass.chain.past_events import FIRST_BLOCKS, AllEvents, Earlier, watch_from_now
+from aggregator.leader_rotation import retry_forever
+from hourglass.chain.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_from_now
 from hourglass.chain.watcher import HeadAdvanced, Reorged
 from hourglass.workflow.execution import IllegalTransitionError
 from hourglass.workflow.history import RewindError
 from hourglass.workflow.identifiers import BlockNumber
 
-READ_AGAIN_S = 600.0
+MIN_RESYNC_INTERVAL_S = 600.0
 """Minimum interval between rereads of the history to recover omitted events."""
 
 log = structlog.get_logger(__name__)
 
 
-class Follower(Protocol):
+class EventSubscriber(Protocol):
     """A subscriber to chain events.
 
     Its methods raise IllegalTransitionError for an event that contradicts the history, which can happen if an endpoint
@@ -42,7 +42,7 @@ class Follower(Protocol):
         """Apply the next event, from any contract, in chain order."""
         ...
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that immediately precede all known ones."""
         ...
 
@@ -56,7 +56,7 @@ class Follower(Protocol):
 
 
 @dataclass(slots=True)
-class Feed:
+class EventDispatcher:
     """Follows one chain and dispatches its events to subscribers."""
 
     events: AllEvents
@@ -64,17 +64,17 @@ class Feed:
     """Returns the earliest block that can contain relevant events. Raises ChainError."""
     poll_interval_s: float
     confirmations: int = 0
-    followers: Sequence[Follower] = ()
+    subscribers: Sequence[EventSubscriber] = ()
     head: HeadAdvanced | None = None
     """The latest block whose events have been dispatched."""
-    _failed: list[Follower] = field(default_factory=list)
+    _failed: list[EventSubscriber] = field(default_factory=list)
     """Subscribers that raised an exception. They receive no events until the history is reread."""
-    _must_read_again: bool = False
-    _reads_again_at: float = 0.0
+    _needs_resync: bool = False
+    _next_resync_at: float = 0.0
 
-    def read_again(self) -> None:
+    def request_resync(self) -> None:
         """Request a reread of the whole history because events are missing. Rereads are rate-limited."""
-        self._must_read_again = True
+        self._needs_resync = True
 
     async def run(self) -> None:
         """Dispatch events until cancelled, restarting after a deep reorg or an inconsistent history."""
@@ -93,11 +93,11 @@ class Feed:
 
     async def _follow(self) -> None:
         """Dispatch events, and return when the history must be reread."""
-        earliest = await insist(self.first_block, what="the first block")
-        newest = (await insist(self.events.head, what="the newest block")).number - self.confirmations
+        earliest = await retry_forever(self.first_block, what="the first block")
+        newest = (await retry_forever(self.events.head, what="the newest block")).number - self.confirmations
         first = BlockNumber(max(earliest, newest - FIRST_BLOCKS))
         self._failed.clear()
-        for follower in self.followers:
+        for follower in self.subscribers:
             await follower.begin(first)
         following = watch_from_now(
             self.events, first, earliest, self.poll_interval_s, self.confirmations, self.events.chain.heads
@@ -109,13 +109,13 @@ class Feed:
                     self.head = event
                 elif isinstance(event, Reorged):
                     log.warning("blocks were replaced", first_removed=event.first_removed)
-                for follower in self.followers:
-                    self._tell(follower, event)
-                if (self._must_read_again or self._failed) and clock() >= self._reads_again_at:
-                    self._must_read_again, self._reads_again_at = False, clock() + READ_AGAIN_S
+                for follower in self.subscribers:
+                    self._dispatch(follower, event)
+                if (self._needs_resync or self._failed) and clock() >= self._next_resync_at:
+                    self._needs_resync, self._next_resync_at = False, clock() + MIN_RESYNC_INTERVAL_S
                     return
 
-    def _tell(self, follower: Follower, event: Any) -> None:
+    def _dispatch(self, follower: EventSubscriber, event: Any) -> None:
         """Dispatch one event to a subscriber, isolating the other subscribers from its failures."""
         if follower in self._failed:
             return
@@ -125,7 +125,7 @@ class Feed:
                     follower.on_block(event)
                 case Reorged(first_removed):
                     follower.rewind(first_removed)
-                case Earlier():
+                case BackfillBatch():
                     follower.add_earlier(event)
                 case _:
                     follower.add(event)

@@ -14,16 +14,16 @@ from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.config import AggregatorConfig
 from aggregator.console.pages import ConsolePage
-from aggregator.event_dispatcher import Follower
-from aggregator.leader_rotation import Turns
+from aggregator.event_dispatcher import EventSubscriber
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.responses import ResponseHandler
 from aggregator.sending_order import SendingOrder
-from aggregator.session_driver import Edges
+from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.streams import Streams
 from aggregator.work.phases import PhaseWork
-from aggregator.work.speculation import AheadOfChain
+from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
@@ -42,14 +42,14 @@ class Core:
     sender: TransactionSender
     """The node's account. Send through `order`, which applies priorities and spending limits."""
     order: SendingOrder
-    turns: Turns
+    turns: LeaderRotation
     """The leader rotation."""
-    edges: Edges
+    edges: SessionDependencies
     """The bus, signature verification and other I/O dependencies."""
     source: PhaseSource
     """Executions, workflows and their sponsors."""
     phases: PhaseWork
-    speculation: AheadOfChain
+    speculation: SpeculativeExecutor
     streams: Streams
     missed_events: Signal[[]]
     """Emit this signal when an endpoint has omitted events, to make the node reread the chain's history."""
@@ -57,7 +57,7 @@ class Core:
     """Set once the node must not send new transactions."""
 
 
-class Job(Follower, Protocol):
+class Job(EventSubscriber, Protocol):
     """A background task that receives the chain's events. Subclass `aggregator.work.base.Work` to write one."""
 
     name: str

@@ -28,26 +28,26 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from messages.subjects import VERB_OF
 from messages.types import Attestation
 
-BLOCKS_A_TURN = 2
+BLOCKS_PER_TURN = 2
 """Minimum turn length in blocks. The leader's transaction can just miss the next block, and not every endpoint exposes
 the mempool, so an earlier failover could pay for a revert.
 """
-COMPARED = 8
+QUORUM_LATENCY_WINDOW = 8
 """Number of recent phases sampled for load. We use the fastest: message loss slows some phases, overload slows all."""
-REPEATS_PER_S = 10
+MAX_REQUEST_RETRIES_PER_S = 10
 """Maximum rate, across all sessions, of repeating requests that have had no response."""
 DAY_S = 86_400.0
 FIRST_DELAY_S = 2.0
 """Initial backoff after a local failure, such as high fees, an exhausted budget or an endpoint error."""
-CAPPED_S = 60.0
+SPEND_CAP_RETRY_S = 60.0
 """Retry delay for a transaction blocked by the spending limit for unsponsored executions. Thousands may be waiting."""
-LAST_TRY_S = 600.0
+FINAL_ATTEMPT_DELAY_S = 600.0
 """Delay before the last permitted paid attempt, so that a lagging endpoint no longer simulates on stale state."""
-LONGER_LOOK = 4
+RECHECK_BACKOFF_FACTOR = 4
 """Backoff factor for rechecking a completed job, which a reorg may have undone."""
-LONGEST_LOOK_S = 1_800.0
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 5.0
-"""Initial and maximum backoff for `insist`, which retries a chain read that blocks its caller."""
+MAX_RECHECK_INTERVAL_S = 1_800.0
+INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S = 0.1, 5.0
+"""Initial and maximum backoff for `retry_forever`, which retries a chain read that blocks its caller."""
 
 
 @dataclass(slots=True)
@@ -56,18 +56,18 @@ class OperatorLoad:
 
     unanswered: set[int] = field(default_factory=set)
     """IDs of the sessions that have sent a request and received no response yet."""
-    quorums_s: deque[float] = field(default_factory=lambda: deque(maxlen=COMPARED))
+    quorum_latencies_s: deque[float] = field(default_factory=lambda: deque(maxlen=QUORUM_LATENCY_WINDOW))
     """Time from request to quorum in the most recent phases."""
 
     @property
-    def pause_s(self) -> float:
+    def min_retry_interval_s(self) -> float:
         """The minimum interval between repeated requests. Repeating sooner would only add load."""
-        quickest_s = min(self.quorums_s, default=0.0)
-        return max(2 * quickest_s, len(self.unanswered) / REPEATS_PER_S)
+        quickest_s = min(self.quorum_latencies_s, default=0.0)
+        return max(2 * quickest_s, len(self.unanswered) / MAX_REQUEST_RETRIES_PER_S)
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class TimingConfig:
     """The aggregator's timeouts and retry intervals, in seconds of event loop time."""
 
     solicit_s: float = 2.0
@@ -99,56 +99,60 @@ class Pace:
     """The measured operator load. Requests are repeated less often while operators are busy."""
 
     @property
-    def mined_s(self) -> float:
+    def inclusion_time_s(self) -> float:
         """The time within which a transaction with a sufficient fee is expected to be mined."""
-        return BLOCKS_A_TURN * self.block_s
+        return BLOCKS_PER_TURN * self.block_s
 
-    def turn_of(self, aggregators: int, left_s: float) -> float:
+    def turn_length_s(self, aggregators: int, left_s: float) -> float:
         """Return each aggregator's turn length, given their number and the seconds left until the deadline."""
-        mined_s = self.mined_s
+        mined_s = self.inclusion_time_s
         if left_s >= 0:
             mined_s = min(mined_s, left_s / 2 / max(1, aggregators))
         return max(self.turn_s, mined_s)
 
 
 @dataclass(frozen=True, slots=True)
-class Waits:
+class RetryPolicy:
     """The retry policy of a job type. All times are in seconds."""
 
-    first_s: float
+    initial_backoff_s: float
     """Initial backoff after a contract rejects the job."""
-    longest_s: float
-    longest_delay_s: float = 300.0
+    max_backoff_s: float
+    max_local_backoff_s: float = 300.0
     """Maximum backoff after a local failure."""
-    seen_s: float = 30.0
+    event_timeout_s: float = 30.0
     """Time to wait for a completed job's events, including confirmations, before querying the contract again."""
-    most_tries: float = float("inf")
-    most_paid: float = float("inf")
+    max_attempts: float = float("inf")
+    max_paid_attempts: float = float("inf")
     """Maximum transactions that may revert after a successful simulation. Each costs gas, and a contract can force
     this.
     """
 
 
-DELIVERY = Waits(first_s=15.0, longest_s=3_600.0, seen_s=60.0, most_tries=32, most_paid=3)
+DELIVERY_RETRY_POLICY = RetryPolicy(
+    initial_backoff_s=15.0, max_backoff_s=3_600.0, event_timeout_s=60.0, max_attempts=32, max_paid_attempts=3
+)
 """Retry policy for deliveries, which gives a consumer about a day to recover. `redeliver_s` overrides `first_s`."""
-MOST_PAID_FOR_STRANGERS = 2
+MAX_UNSPONSORED_REVERTS = 2
 """Maximum failed transactions for unsponsored results to one consumer since its last successful delivery."""
-FEED = Waits(first_s=5.0, longest_s=60.0, longest_delay_s=60.0)
+FEED_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=60.0)
 """Retry policy for stream feeds. A feed is never abandoned, because the next value may succeed."""
-START = Waits(first_s=5.0, longest_s=300.0)
-PAYMENT = Waits(first_s=30.0, longest_s=30.0)
-CLOSING = Waits(first_s=3.0, longest_s=3_600.0, longest_delay_s=10.0, seen_s=6.0)
-SESSION = Waits(first_s=1.0, longest_s=1.0, longest_delay_s=10.0)
+SCHEDULE_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=300.0)
+PAYMENT_RETRY_POLICY = RetryPolicy(initial_backoff_s=30.0, max_backoff_s=30.0)
+TIMEOUT_RETRY_POLICY = RetryPolicy(
+    initial_backoff_s=3.0, max_backoff_s=3_600.0, max_local_backoff_s=10.0, event_timeout_s=6.0
+)
+SESSION_RETRY_POLICY = RetryPolicy(initial_backoff_s=1.0, max_backoff_s=1.0, max_local_backoff_s=10.0)
 
 
-def pause_s(failures: int, first_s: float, longest_s: float) -> float:
-    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at `longest_s`."""
+def backoff_s(failures: int, first_s: float, longest_s: float) -> float:
+    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at `max_duration_s`."""
     return float(min(first_s * 2 ** min(max(failures - 1, 0), 64), longest_s))
 
 
-def least_pause_s(reason: Reason) -> float:
+def min_backoff_s(reason: Reason) -> float:
     """Return the minimum retry delay for a transaction that failed for `reason`."""
-    return CAPPED_S if reason is Reason.STRANGERS_CAPPED else 0.0
+    return SPEND_CAP_RETRY_S if reason is Reason.STRANGERS_CAPPED else 0.0
 
 
 class WorkState(Enum):
@@ -164,16 +168,16 @@ class WorkState(Enum):
     """This node or another has completed the job, but its event has not been seen yet."""
 
 
-OVER = (WorkState.GIVEN_UP, WorkState.DECLINED)
+TERMINAL_STATES = (WorkState.GIVEN_UP, WorkState.DECLINED)
 
 
 @dataclass(slots=True)
-class Progress:
+class RetryState:
     """The retry state of one pending job. Times are event loop time."""
 
     since: float
     """The time from which the leader rotation's turns are counted."""
-    waits: Waits
+    policy: RetryPolicy
     state: WorkState = WorkState.DUE
     next_try: float = 0.0
     tries: int = 0
@@ -181,42 +185,46 @@ class Progress:
     paid: int = 0
     """Number of rejected attempts that cost gas."""
     delays: int = 0
-    looks: int = 0
+    rechecks: int = 0
     """Number of rechecks scheduled since the job was completed."""
     error: str = ""
     """The error message of the latest failed attempt."""
-    is_under_way: bool = False
+    is_in_flight: bool = False
     turn: tuple[Sequence[Address], int] | None = None
     """Cache of this node's rotation position, together with the aggregator list that it was computed from."""
 
-    def begin_again(self, now: float) -> None:
+    def reset(self, now: float) -> None:
         """Reset the retry state as if the job had just become due."""
         self.state, self.since, self.next_try, self.error = WorkState.DUE, now, 0.0, ""
-        self.tries = self.paid = self.delays = self.looks = 0
+        self.tries = self.paid = self.delays = self.rechecks = 0
 
-    def done(self, now: float) -> None:
+    def mark_done(self, now: float) -> None:
         """Mark the job as completed, and schedule a recheck in case its event never arrives."""
         self.state, self.error = WorkState.SENT, ""
-        self.next_try = now + min(self.waits.seen_s * LONGER_LOOK**self.looks, LONGEST_LOOK_S)
-        self.looks = min(self.looks + 1, 8)
+        self.next_try = now + min(
+            self.policy.event_timeout_s * RECHECK_BACKOFF_FACTOR**self.rechecks, MAX_RECHECK_INTERVAL_S
+        )
+        self.rechecks = min(self.rechecks + 1, 8)
 
-    def refused(self, now: float, error: str, is_paid: bool = False) -> None:
+    def record_rejection(self, now: float, error: str, is_paid: bool = False) -> None:
         """Record a rejection, and back off or abandon the job. `is_paid` is True if a mined transaction reverted."""
-        waits = self.waits
+        waits = self.policy
         self.tries += 1
         self.paid += is_paid
         self.error = error
-        self.next_try = now + pause_s(self.tries, waits.first_s, waits.longest_s)
-        if is_paid and self.paid == waits.most_paid - 1:
-            self.next_try = max(self.next_try, now + LAST_TRY_S)
-        is_exhausted = self.tries >= waits.most_tries or self.paid >= waits.most_paid
+        self.next_try = now + backoff_s(self.tries, waits.initial_backoff_s, waits.max_backoff_s)
+        if is_paid and self.paid == waits.max_paid_attempts - 1:
+            self.next_try = max(self.next_try, now + FINAL_ATTEMPT_DELAY_S)
+        is_exhausted = self.tries >= waits.max_attempts or self.paid >= waits.max_paid_attempts
         self.state = WorkState.GIVEN_UP if is_exhausted else WorkState.FAILING
 
-    def delayed(self, now: float, error: str, least_s: float = 0.0) -> None:
+    def record_local_failure(self, now: float, error: str, least_s: float = 0.0) -> None:
         """Record a local failure and back off. Local failures do not count toward abandoning the job."""
         self.delays += 1
         self.error = error
-        self.next_try = now + max(least_s, pause_s(self.delays, FIRST_DELAY_S, self.waits.longest_delay_s))
+        self.next_try = now + max(
+            least_s, backoff_s(self.delays, FIRST_DELAY_S, self.policy.max_local_backoff_s)
+        )
 
     def end(self, state: WorkState, error: str) -> None:
         """Put the job in a terminal state, so that it is not retried."""
@@ -225,28 +233,28 @@ class Progress:
 
 
 @dataclass(slots=True)
-class Rests:
+class AddressBackoff:
     """Per-address backoff: after one job fails, all jobs for the same address are delayed."""
 
     first_s: float
     longest_s: float
-    _of: dict[Address, tuple[int, float]] = field(default_factory=dict)
+    _by_address: dict[Address, tuple[int, float]] = field(default_factory=dict)
     """The failure count and the end of the backoff, by address."""
 
-    def until(self, address: Address) -> float:
+    def retry_at(self, address: Address) -> float:
         """Return the time at which jobs for the address may be retried."""
-        return self._of.get(address, (0, 0.0))[1]
+        return self._by_address.get(address, (0, 0.0))[1]
 
-    def failed(self, address: Address, now: float) -> None:
+    def record_failure(self, address: Address, now: float) -> None:
         """Count a failure and extend the address's backoff."""
-        failures = min(self._of.get(address, (0, 0.0))[0] + 1, 64)
-        self._of[address] = failures, now + pause_s(failures, self.first_s, self.longest_s)
+        failures = min(self._by_address.get(address, (0, 0.0))[0] + 1, 64)
+        self._by_address[address] = failures, now + backoff_s(failures, self.first_s, self.longest_s)
 
-    def succeeded(self, address: Address) -> None:
+    def record_success(self, address: Address) -> None:
         """Reduce the failure count by one. A full reset would let a contract evade backoff by alternating outcomes."""
-        failures, until = self._of.pop(address, (0, 0.0))
+        failures, until = self._by_address.pop(address, (0, 0.0))
         if failures > 1:
-            self._of[address] = failures - 1, until
+            self._by_address[address] = failures - 1, until
 
 
 T = TypeVar("T")
@@ -254,7 +262,7 @@ T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
-async def insist(read: Callable[[], Awaitable[T]], **log_fields: object) -> T:
+async def retry_forever(read: Callable[[], Awaitable[T]], **log_fields: object) -> T:
     """Call `read` until it stops raising ChainError, with exponential backoff, and return its result.
 
     The keyword arguments are added to the warning that is logged, at doubling intervals, while the retries continue.
@@ -274,64 +282,68 @@ async def insist(read: Callable[[], Awaitable[T]], **log_fields: object) -> T:
                     advice=error.advice,
                     **log_fields,
                 )
-        await asyncio.sleep(pause_s(failures, FIRST_PAUSE_S, LONGEST_PAUSE_S))
+        await asyncio.sleep(backoff_s(failures, INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S))
 
 
-FIRST = PhaseIndex(0)
-LIST_EVERY_S = 60.0
+FIRST_PHASE = PhaseIndex(0)
+ALLOWLIST_POLL_INTERVAL_S = 60.0
 """Interval between reads of the contract's aggregator allowlist."""
-LONGEST_SHARE = 4
+MAX_FAILOVER_DELAY_DIVISOR = 4
 """A busy leader can postpone failover for at most 1/4 of the time until the phase's deadline."""
-MAX_LEFT = 4_096
+MAX_TRACKED_PHASES = 4_096
 """Maximum phases remembered as led by other nodes. They are kept after ending, because responses can arrive late."""
 
-SIGNED = VERB_OF[Attestation]
+ATTESTATION_VERB = VERB_OF[Attestation]
 
 
 @dataclass(slots=True)
-class Turns:
+class LeaderRotation:
     """This aggregator's view of the leader rotation. The next node takes over when a turn passes without a result."""
 
     me: Address
-    pace: Pace = field(default_factory=Pace)
-    listed: tuple[Address, ...] = ()
+    pace: TimingConfig = field(default_factory=TimingConfig)
+    allowlist: tuple[Address, ...] = ()
     """The contract's aggregator allowlist. Empty until it has been read."""
 
     @property
     def turn_s(self) -> float:
         """The time that an aggregator has to act before the next one in the rotation takes over."""
-        return max(self.pace.turn_s, self.pace.mined_s)
+        return max(self.pace.turn_s, self.pace.inclusion_time_s)
 
-    def before(self, rotation_seed: ExecutionId, index: PhaseIndex = FIRST) -> tuple[Address, ...]:
+    def predecessors(
+        self, rotation_seed: ExecutionId, index: PhaseIndex = FIRST_PHASE
+    ) -> tuple[Address, ...]:
         """Return the aggregators that precede this node in the rotation. A node that is not allowlisted comes last."""
-        return aggregators_before(self.me, self.listed, rotation_seed, index)
+        return aggregators_before(self.me, self.allowlist, rotation_seed, index)
 
-    def begins_at(self, progress: Progress, rotation_seed: ExecutionId, index: PhaseIndex = FIRST) -> float:
+    def turn_starts_at(
+        self, progress: RetryState, rotation_seed: ExecutionId, index: PhaseIndex = FIRST_PHASE
+    ) -> float:
         """Return the time at which this node's turn for a job starts. The rotation restarts after each failure."""
-        if not self.listed:
+        if not self.allowlist:
             return float("inf")
-        if progress.turn is None or progress.turn[0] is not self.listed:
-            progress.turn = self.listed, len(self.before(rotation_seed, index))
+        if progress.turn is None or progress.turn[0] is not self.allowlist:
+            progress.turn = self.allowlist, len(self.predecessors(rotation_seed, index))
         return max(progress.since, progress.next_try) + progress.turn[1] * self.turn_s
 
-    def blocks_take(self, block_s: float) -> None:
+    def set_block_time(self, block_s: float) -> None:
         """Update the measured block time, so that a turn is long enough to mine a transaction."""
         self.pace = replace(self.pace, block_s=block_s)
 
-    async def follow_list(
+    async def poll_allowlist(
         self, read: Callable[[], Awaitable[tuple[Address, ...]]], was_read: Callable[[], None]
     ) -> None:
         """Poll the contract's aggregator allowlist until cancelled, calling `was_read` after each read."""
         while True:
-            listed = await insist(read, what="aggregators")
-            if listed != self.listed:
-                self.listed = listed
+            listed = await retry_forever(read, what="aggregators")
+            if listed != self.allowlist:
+                self.allowlist = listed
             was_read()
-            await asyncio.sleep(LIST_EVERY_S)
+            await asyncio.sleep(ALLOWLIST_POLL_INTERVAL_S)
 
 
 @dataclass(slots=True)
-class _Left:
+class _TrackedPhase:
     """A phase that another aggregator leads."""
 
     to: Address
@@ -341,41 +353,45 @@ class _Left:
 
 
 @dataclass(slots=True)
-class LeftToOthers:
+class FailoverTracker:
     """Failure detector for the phases that other aggregators lead. Times are event loop time.
 
     Operators' responses and on-chain submissions serve as heartbeats that show that a leader is alive.
     """
 
-    _phases: BoundedCache[str, _Left] = field(default_factory=lambda: BoundedCache(MAX_LEFT))
+    _phases: BoundedCache[str, _TrackedPhase] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED_PHASES)
+    )
     """The tracked phases, keyed by the part of the bus subject that identifies a phase."""
-    _at_work: dict[Address, float] = field(default_factory=dict)
+    _last_active_at: dict[Address, float] = field(default_factory=dict)
     """The time of the latest sign of activity from each aggregator."""
 
-    def submitted(self, aggregator: Address, now: float) -> None:
+    def record_submission(self, aggregator: Address, now: float) -> None:
         """Record a submitted phase result as a sign that its aggregator is alive."""
-        self._at_work[aggregator] = now
+        self._last_active_at[aggregator] = now
 
-    def begins_at(self, seen_at: float, delay_s: float, left_s: float, before: Iterable[Address]) -> float:
+    def failover_at(self, seen_at: float, delay_s: float, left_s: float, before: Iterable[Address]) -> float:
         """Return the time at which this node takes over a phase first seen with `left_s` until its deadline.
 
         Failover occurs `delay_s` after the phase was seen, or after the latest activity of a preceding aggregator, up
         to a cap. A leader that is merely busy therefore does not cause duplicate work.
         """
-        latest = max((self._at_work.get(aggregator, seen_at) for aggregator in before), default=seen_at)
-        longest_s = max(delay_s, left_s / LONGEST_SHARE)
+        latest = max(
+            (self._last_active_at.get(aggregator, seen_at) for aggregator in before), default=seen_at
+        )
+        longest_s = max(delay_s, left_s / MAX_FAILOVER_DELAY_DIVISOR)
         return min(max(seen_at, latest) + delay_s, seen_at + longest_s)
 
     def add(self, slot: ObservationSlot, leader: Address) -> None:
         """Start tracking a phase that another aggregator leads."""
-        self._phases[_named(slot)] = _Left(leader)
+        self._phases[_subject_key(slot)] = _TrackedPhase(leader)
 
     def take_over(self, slot: ObservationSlot) -> float | None:
         """Stop tracking a phase that this node takes over, and return the time of its latest signature, if any."""
-        tracked = self._phases.pop(_named(slot), None)
+        tracked = self._phases.pop(_subject_key(slot), None)
         return None if tracked is None else tracked.signed_at
 
-    def has(self, subject: str, now: float) -> bool:
+    def observe_response(self, subject: str, now: float) -> bool:
         """Return True if a response with this subject belongs to a tracked phase, and record the leader's activity.
 
         Operators respond only to requests, so a response shows that the phase's leader is alive.
@@ -386,11 +402,11 @@ class LeftToOthers:
         tracked = self._phases.get(".".join(phase.split(".")[1:3]))
         if tracked is None:
             return False
-        self._at_work[tracked.to] = now
-        if verb == SIGNED:
+        self._last_active_at[tracked.to] = now
+        if verb == ATTESTATION_VERB:
             tracked.signed_at = now
         return True
 
 
-def _named(slot: ObservationSlot) -> str:
+def _subject_key(slot: ObservationSlot) -> str:
     return f"{slot.execution_id.hex()}.{slot.phase_index}"

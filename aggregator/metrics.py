@@ -7,22 +7,22 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
-from aggregator.operator_intake import OTHERS, Sent
+from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
+from aggregator.operator_intake import OTHERS, OperatorTraffic
 from aggregator.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseResult, SubmitTaskResult
-from hourglass.chain.tasks.port import StoreAbsent
+from hourglass.chain.tasks.port import CacheNonSigners
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
-from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
+from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from messages.types import Attestation, Observation, Refusal
 from messages.wire import Message
 
-ENOUGH = 3
+MIN_PHASE_SAMPLES = 3
 """Minimum number of phases for meaningful statistics."""
-RECENT = 32
+PARTICIPATION_WINDOW = 32
 """Recent attempts per operator set used to measure participation. The window keeps one miss from raising an alert."""
 WEI_PER_ETHER = 10**18
 
@@ -69,7 +69,7 @@ AT_RISK = define_metric(
     "predicts too little stake. Excludes CONTINUOUS phases and phases that wait for a condition.",
 )
 INBOX = define_metric("inbox_events", GAUGE, "Events queued in the inboxes of open sessions.")
-FOLLOWED = define_metric("followed_block", GAUGE, "The latest block whose events have been read.")
+FOLLOWED_BLOCK = define_metric("followed_block", GAUGE, "The latest block whose events have been read.")
 EVIDENCE = define_metric("evidence", GAUGE, "Stored evidence entries against operators that double-signed.")
 EVIDENCE_AT = define_metric(
     "evidence_timestamp_seconds", GAUGE, "Unix time at which the latest equivocation evidence was found."
@@ -88,7 +88,7 @@ CREDITED = define_metric(
     COUNTER,
     "Withdrawable gas reimbursements credited by the fee vault, in ether.",
 )
-FOR_STRANGERS = define_metric(
+UNSPONSORED_SPEND = define_metric(
     "strangers_ether",
     GAUGE,
     "Ether spent on gas for unsponsored executions in the last 24 hours, net of reimbursements. 0 if no limit is "
@@ -98,8 +98,8 @@ BALANCE = define_metric("balance_ether", GAUGE, "Balance of the aggregator's acc
 PARTICIPATION = define_metric(
     "operator_participation_ratio",
     GAUGE,
-    f"The share of recent phases that an operator signed, including late signatures. It covers the latest {RECENT} "
-    f"phases with any signature in each of the operator's sets, and needs at least {ENOUGH}. Operators that left "
+    f"The share of recent phases that an operator signed, including late signatures. It covers the latest {PARTICIPATION_WINDOW} "
+    f"phases with any signature in each of the operator's sets, and needs at least {MIN_PHASE_SAMPLES}. Operators that left "
     "the set are omitted, as are speculative phases that the operator could not sign.",
     "operator",
 )
@@ -131,8 +131,8 @@ STALE = define_metric(
 METRICS = (
     *COMMON.all,
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
-    *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED, EVIDENCE, EVIDENCE_AT),
-    *(TRANSACTIONS, GAS, SPENT, CREDITED, FOR_STRANGERS, BALANCE),
+    *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
+    *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, BALANCE),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE),
 )
 
@@ -144,15 +144,15 @@ KINDS: Mapping[type[Message], str] = {
 CALLS: Mapping[type[Call], str] = {
     SubmitPhaseResult: "submit_phase_result",
     SubmitTaskResult: "submit_task_result",
-    StoreAbsent: "store_absent",
+    CacheNonSigners: "store_absent",
     CheckPhaseTimeout: "check_phase_timeout",
 }
-TIMED = tuple(step for step in Step if step is not Step.OPENED)
+TIMED_STEPS = tuple(step for step in Step if step is not Step.OPENED)
 MINED = "mined"
 DECIDED, UNDECIDED = "decided", "undecided"
 
 
-class Worked(Protocol):
+class MonitoredAttempt(Protocol):
     """The monitoring view of a phase attempt or task. Implemented by `Driver`."""
 
     @property
@@ -166,7 +166,7 @@ class Worked(Protocol):
         ...
 
     @property
-    def answers(self) -> AnswerTimes:
+    def answers(self) -> ResponseTimes:
         """The arrival time of each operator's responses."""
         ...
 
@@ -176,12 +176,12 @@ class Worked(Protocol):
         ...
 
     @property
-    def over_s(self) -> float:
+    def closed_for_s(self) -> float:
         """Seconds since the session closed, or 0 while it is open."""
         ...
 
     @property
-    def waiting(self) -> int:
+    def inbox_size(self) -> int:
         """The number of events in the session's inbox."""
         ...
 
@@ -190,7 +190,7 @@ class AggregatorMetrics:
     """The counters and histograms of one aggregator."""
 
     def __init__(self) -> None:
-        self.noted: Counter[Reason] = Counter()
+        self.session_problems: Counter[Reason] = Counter()
         """Counts of the problems that sessions have recorded, by reason."""
         self._messages: Counter[str] = Counter()
         self._phases: Counter[str] = Counter()
@@ -198,18 +198,18 @@ class AggregatorMetrics:
         self._call_names: dict[type[Call], str] = {}
         self.register_calls(CALLS)
         self._steps = STEPS.histogram()
-        self._timed = {step: self._steps.labels(step.replace(" ", "_")) for step in TIMED}
+        self._timed = {step: self._steps.labels(step.replace(" ", "_")) for step in TIMED_STEPS}
 
     def register_calls(self, names: Mapping[type[Call], str]) -> None:
         """Count these calls under their own labels, starting at 0. Unregistered calls count as "other"."""
         self._call_names |= names
         self._transactions.update({(name, MINED): 0 for name in names.values()})
 
-    def heard(self, message: Message) -> None:
+    def count_message(self, message: Message) -> None:
         """Count a received message by its kind."""
         self._messages[KINDS.get(type(message), "other")] += 1
 
-    def ended(self, attempt: Worked) -> None:
+    def record_closed(self, attempt: MonitoredAttempt) -> None:
         """Count a closed phase attempt or task, and record its step durations."""
         self._phases[UNDECIDED if attempt.session.decision is None else DECIDED] += 1
         at = attempt.steps.at
@@ -218,7 +218,7 @@ class AggregatorMetrics:
             if step in at:
                 seconds.observe(at[step] - opened)
 
-    def counting(self, send: SendFor) -> SendFor:
+    def instrument_send(self, send: SendFor) -> SendFor:
         """Wrap `send` so that the outcome of every transaction is counted."""
 
         async def counted(call: Call, cause: Cause) -> Receipt:
@@ -235,22 +235,22 @@ class AggregatorMetrics:
 
     def events(self) -> Iterator[Family]:
         """Yield the metric families for messages, phases, step durations and transactions."""
-        yield MESSAGES.counted({(kind,): self._messages[kind] for kind in KINDS.values()})
-        yield PHASES.counted({(outcome,): self._phases[outcome] for outcome in (DECIDED, UNDECIDED)})
+        yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in KINDS.values()})
+        yield PHASES.with_samples({(outcome,): self._phases[outcome] for outcome in (DECIDED, UNDECIDED)})
         yield from self._steps.collect()
-        yield TRANSACTIONS.counted(self._transactions)
+        yield TRANSACTIONS.with_samples(self._transactions)
 
     def refusals(self, refused: Counter[Reason]) -> Family:
         """Return the refusals metric: the sessions' problems plus `refused`, the messages that reached no session."""
-        return reasons_counted(REFUSALS, self.noted + refused)
+        return count_by_reason(REFUSALS, self.session_problems + refused)
 
 
-def received(sent: Mapping[str, Sent]) -> Iterator[Family]:
+def operator_traffic_metrics(sent: Mapping[str, OperatorTraffic]) -> Iterator[Family]:
     """Yield the per-operator metrics for messages, bytes and throttling."""
     named = {
         (name if name == OTHERS else str(Address(bytes.fromhex(name))),): traffic
         for name, traffic in sent.items()
     }
-    yield OPERATOR_MESSAGES.counted({name: traffic.messages for name, traffic in named.items()})
-    yield OPERATOR_BYTES.counted({name: traffic.bytes for name, traffic in named.items()})
-    yield OPERATOR_IGNORED.counted({name: traffic.ignored for name, traffic in named.items()})
+    yield OPERATOR_MESSAGES.with_samples({name: traffic.messages for name, traffic in named.items()})
+    yield OPERATOR_BYTES.with_samples({name: traffic.bytes for name, traffic in named.items()})
+    yield OPERATOR_IGNORED.with_samples({name: traffic.ignored for name, traffic in named.items()})

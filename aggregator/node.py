@@ -19,42 +19,42 @@ import structlog
 from aggregator.account_balance import AccountBalance
 from aggregator.api import serve_status
 from aggregator.approvals import Approvals
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.config import AggregatorConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
-from aggregator.equivocations import Accusations
-from aggregator.event_dispatcher import Feed
+from aggregator.equivocations import EvidenceStore
+from aggregator.event_dispatcher import EventDispatcher
 from aggregator.extension import Core, Extension, ExtensionFactory, Job
-from aggregator.leader_rotation import Turns
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
-from aggregator.responses import Answers, ResponseHandler
+from aggregator.responses import ResponseHandler, ResponseRouter
 from aggregator.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.sending_order import SendingOrder
-from aggregator.session_driver import Edges
+from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
 from aggregator.sponsorship import Initiators
 from aggregator.status_report import NodeReport
-from aggregator.streams import NumberOf, Streams
+from aggregator.streams import SequenceNumberReader, Streams
 from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
-from aggregator.work.speculation import AheadOfChain
+from aggregator.work.speculation import SpeculativeExecutor
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
-from hourglass.bus.connect_retries import until_streams
+from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Bus
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import SigningAccount
-from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.monitoring.alerts.watch import telling_alerts
+from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
 from hourglass.monitoring.tracing import Tracer
@@ -63,12 +63,12 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.subjects import STREAMS
 
-COSTS_LAST_S = 10.0
+GAS_COST_TTL_S = 10.0
 """How long gas prices are cached for uses that tolerate slightly stale values."""
-ACCOUNT_PASS_S = 300.0
+BALANCE_CHECK_TTL_S = 300.0
 """How long alerts reuse a passed balance check, unless the account spends in the meantime."""
-LISTED_PASS_S = 3_600.0
-"""How long alerts reuse a passed allowlist check, unless `Turns` reads a changed allowlist."""
+ALLOWLIST_CHECK_TTL_S = 3_600.0
+"""How long alerts reuse a passed allowlist check, unless `LeaderRotation` reads a changed allowlist."""
 
 log = structlog.get_logger(__name__)
 
@@ -82,7 +82,7 @@ class Contracts:
     """Reads the accounts that start executions, to determine their sponsors."""
     committed_at: CommittedAt | None = None
     """Reads commitments from the judge contract. If None, no evidence across rounds is collected."""
-    number_of: NumberOf | None = None
+    number_of: SequenceNumberReader | None = None
     """Reads an execution's sequence number. Without it, streams run but the API serves no proofs of their values."""
 
 
@@ -102,7 +102,7 @@ async def run(
     Without `extensions`, the node runs phases, tasks, timeouts and streams.
     """
     sender = TransactionSender.from_config(chain, account, config.chain, config.strangers_ether_per_day)
-    costs = RecentRead(partial(_gas_costs, chain), COSTS_LAST_S)
+    costs = CachedRead(partial(_gas_costs, chain), GAS_COST_TTL_S)
     async with tracing(config.tracing, "aggregator", str(account.address)) as tracer:
         node = _build_node(
             config, chain, bus, sender, costs, tracer, contracts, extensions, stopping or asyncio.Event()
@@ -111,15 +111,19 @@ async def run(
         dependencies, balance = NodeDependencies(chain, bus), AccountBalance(chain, sender)
         funds_check = ReadinessCheck(
             "account",
-            partial(balance.ask, costs),
+            partial(balance.check_funds, costs),
             Reason.CHAIN_UNREACHABLE,
-            ACCOUNT_PASS_S,
+            BALANCE_CHECK_TTL_S,
             lambda: sender.spending.spent_wei,
         )
         allowlist_check = ReadinessCheck(
-            "listed", balance.ask_listed, Reason.CHAIN_UNREACHABLE, LISTED_PASS_S, lambda: node.turns.listed
+            "listed",
+            balance.check_allowlisted,
+            Reason.CHAIN_UNREACHABLE,
+            ALLOWLIST_CHECK_TTL_S,
+            lambda: node.turns.allowlist,
         )
-        readiness = Readiness(node.obstacle, (*dependencies.checks, funds_check, allowlist_check))
+        readiness = Readiness(node.not_ready_reason, (*dependencies.checks, funds_check, allowlist_check))
         exposition = Exposition(COMMON, config, dependencies, readiness, partial(report.families, balance))
         data = ConsoleData(report, node.source, node.edges.changes, approvals)
         pages = [page for extension in node.extensions for page in extension.console_pages()]
@@ -130,10 +134,10 @@ async def run(
             serve_status(
                 report, approvals, exposition, config.api, console, routes, node.edges.streams
             ) as port,
-            telling_alerts(config.alerts, exposition, alert_labels, report.cause_of),
+            send_alerts(config.alerts, exposition, alert_labels, report.cause_of),
             asyncio.TaskGroup() as group,
         ):
-            await until_streams(bus, STREAMS)
+            await wait_for_streams(bus, STREAMS)
             await node.work(group, port, ready)
             log.info("aggregator stops", address=str(account.address))
 
@@ -143,29 +147,29 @@ def _build_node(
     chain: Chain,
     bus: Bus,
     sender: TransactionSender,
-    costs: RecentRead[GasCosts],
+    costs: CachedRead[GasCosts],
     tracer: Tracer,
     contracts: Contracts,
     factories: Sequence[ExtensionFactory],
     stopping: asyncio.Event,
 ) -> "AggregatorNode":
     """Construct the core, then the extensions, then the dispatchers that pass events and responses to both."""
-    forecast: Signal[[AttemptTerms]] = Signal()
+    forecast: Signal[[AttemptContext]] = Signal()
     conflict_proven: Signal[[Equivocation]] = Signal()
     missed_events: Signal[[]] = Signal()
 
     account, metrics = sender.account, AggregatorMetrics()
-    turns, accusations = Turns(account.address, config.pace.pace()), Accusations(config.evidence)
+    turns, accusations = LeaderRotation(account.address, config.pace.pace()), EvidenceStore(config.evidence)
     source = PhaseSource(chain, turns, initiators=contracts.initiators)
-    order = SendingOrder(metrics.counting(sender.send), source.causes.cause_of)
-    speculation = AheadOfChain(source, order.at_once, forecast.emit)
+    order = SendingOrder(metrics.instrument_send(sender.send), source.causes.cause_of)
+    speculation = SpeculativeExecutor(source, order.send_urgent, forecast.emit)
     streams = Streams(chain, contracts.number_of)
-    edges = Edges(
+    edges = SessionDependencies(
         bus,
         speculation.submit,
         account,
         default_backend(),
-        accusations.keep,
+        accusations.add,
         metrics,
         spans=AggregatorSpans(tracer),
         proofs=NonSignerProofs(costs, chain.stored_non_signers),
@@ -175,7 +179,7 @@ def _build_node(
     conflicts = None
     if contracts.committed_at is not None:
         conflicts = RoundConflicts(
-            contracts.committed_at, edges.backend, accusations.keep, conflict_proven.emit
+            contracts.committed_at, edges.backend, accusations.add, conflict_proven.emit
         )
     phases = PhaseWork(
         name=source.name,
@@ -184,15 +188,18 @@ def _build_node(
         source=source,
         edges=edges,
         ahead=speculation,
-        read_again=missed_events.emit,
+        request_resync=missed_events.emit,
         compare_rounds=None if conflicts is None else conflicts.add,
     )
-    jobs: list[Job] = [phases, TimeoutWork(turns=turns, stopping=stopping, phases=phases, send=order.at_once)]
+    jobs: list[Job] = [
+        phases,
+        TimeoutWork(turns=turns, stopping=stopping, phases=phases, send=order.send_urgent),
+    ]
     sessions = {ContractKind.PHASE: phases}
     mailbox = None if config.tasks is None else contracts.mailbox
     if mailbox is not None and config.tasks is not None:
         tasks = TaskSource(chain, mailbox, turns, frozenset(map(Address.parse, config.tasks.avss)))
-        task_edges = replace(edges, send=TaskResultSender(mailbox, order.at_once).send)
+        task_edges = replace(edges, send=TaskResultSender(mailbox, order.send_urgent).send)
         sessions[ContractKind.TASK] = PhaseWork(
             name=tasks.name, turns=turns, stopping=stopping, source=tasks, edges=task_edges
         )
@@ -225,23 +232,23 @@ def _build_node(
         # Any position is correct. This one keeps the order of requests in the simulator's recorded traces.
         followed.insert(1, mailbox)
 
-    feed = Feed(
+    feed = EventDispatcher(
         AllEvents(chain, tuple(followed), source.new_block),
         partial(_first_block, chain, mailbox),
         config.chain.poll_interval_s,
         config.chain.confirmations,
-        followers=jobs,
+        subscribers=jobs,
     )
-    forecast.connect(phases.open_ahead)
+    forecast.connect(phases.open_speculative)
     conflict_proven.connect(phases.show_conflict)
-    missed_events.connect(feed.read_again)
+    missed_events.connect(feed.request_resync)
     return AggregatorNode(
         turns=turns,
         edges=edges,
         source=source,
         phases=phases,
         tasks=sessions.get(ContractKind.TASK),
-        answers=Answers(bus, account.address, metrics, sessions, handlers),
+        answers=ResponseRouter(bus, account.address, metrics, sessions, handlers),
         feed=feed,
         accusations=accusations,
         conflicts=conflicts,
@@ -255,15 +262,15 @@ def _build_node(
 class AggregatorNode:
     """The components of a running aggregator. Use them only from the event loop."""
 
-    turns: Turns
-    edges: Edges
+    turns: LeaderRotation
+    edges: SessionDependencies
     source: PhaseSource
     phases: PhaseWork
     tasks: PhaseWork | None
     """The job for TaskMailbox tasks, or None if the node serves no tasks."""
-    answers: Answers
-    feed: Feed
-    accusations: Accusations
+    answers: ResponseRouter
+    feed: EventDispatcher
+    accusations: EvidenceStore
     conflicts: RoundConflicts | None
     """The detector of equivocation across rounds, or None if no judge contract is configured."""
     jobs: Sequence[Job]
@@ -300,7 +307,7 @@ class AggregatorNode:
             self.main_tasks = (
                 main_group.create_task(self.feed.run(), name="events"),
                 main_group.create_task(
-                    self.turns.follow_list(chain.aggregators, self._relisted), name="aggregators"
+                    self.turns.poll_allowlist(chain.aggregators, self._on_allowlist_read), name="aggregators"
                 ),
                 main_group.create_task(self.answers.receive_all(), name="answers"),
                 *(main_group.create_task(job.run(group), name=job.name) for job in self.jobs),
@@ -315,13 +322,13 @@ class AggregatorNode:
             for task in tasks:
                 task.cancel()
         for work in self.sessions:
-            work.let_go()
+            work.close_all()
 
-    def _relisted(self) -> None:
+    def _on_allowlist_read(self) -> None:
         for work in self.sessions:
-            work.relisted()
+            work.on_allowlist_read()
 
-    def obstacle(self) -> Reason | None:
+    def not_ready_reason(self) -> Reason | None:
         """Return the reason why the node is not ready (starting or stopping), or None."""
         if self.stopping.is_set():
             return Reason.STOPPING

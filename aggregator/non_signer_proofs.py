@@ -9,11 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from aggregator.attempt.events import Decision, ProofCostRead
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate
 from hourglass.chain.calls import FeeQuote
-from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -37,9 +37,9 @@ class NonSignerProofs:
     A wrong guess costs only an unnecessary wait or the gas of one proof.
     """
 
-    costs: RecentRead[GasCosts] | None = None
+    costs: CachedRead[GasCosts] | None = None
     """The cached gas price reader, or None to never read gas prices."""
-    ask_verifier: StoredNonSigners | None = None
+    read_stored: StoredNonSigners | None = None
     """Queries the verifier for stored non-signers. If None, every certificate includes all proofs."""
     _proven: BoundedCache[Table, frozenset[Address]] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
@@ -48,7 +48,7 @@ class NonSignerProofs:
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
 
-    def note_silent(self, terms: AttemptTerms, silent: Set[Address]) -> None:
+    def record_non_responders(self, terms: AttemptContext, silent: Set[Address]) -> None:
         """Remember the members that missed a phase's grace period, so that later phases do not wait for them."""
         execution_id = terms.slot.execution_id
         absent = (self._absent.pop(execution_id, frozenset()) - terms.table.members) | silent
@@ -59,7 +59,7 @@ class NonSignerProofs:
         """Return the operators for which this execution has already waited."""
         return self._absent.get(execution_id, frozenset())
 
-    def note_absent(self, terms: AttemptTerms, decision: Decision) -> None:
+    def record_proven(self, terms: AttemptContext, decision: Decision) -> None:
         """Record that the non-signers of a closed phase's certificate have been proven to the verifier."""
         absent = terms.table.members - set(decision.signers)
         if not absent:
@@ -68,30 +68,32 @@ class NonSignerProofs:
         for evicted in self._stored.keys() - self._proven.keys():
             del self._stored[evicted]
 
-    def proven(self, terms: AttemptTerms) -> frozenset[Address]:
+    def proven(self, terms: AttemptContext) -> frozenset[Address]:
         """Return the non-signers already proven under this phase's operator table."""
         return self._proven.get(_table_of(terms), frozenset())
 
-    def cost(self, terms: AttemptTerms, quote: FeeQuote, slot_gas: int) -> ProofCostRead:
+    def cost(self, terms: AttemptContext, quote: FeeQuote, slot_gas: int) -> ProofCostRead:
         """Return the cost of proving non-signers for this phase at the given prices."""
         price_wei = quote.base_fee_wei + quote.priority_fee_wei
         return ProofCostRead(price_wei, non_signer_gas(slot_gas), self.proven(terms))
 
-    async def shortened(self, terms: AttemptTerms, certificate: AnyCertificate) -> AnyCertificate:
+    async def strip_stored_proofs(self, terms: AttemptContext, certificate: AnyCertificate) -> AnyCertificate:
         """Return the certificate without the proofs of operators that the verifier has already stored, to save gas."""
-        if self.ask_verifier is None or not isinstance(certificate, Certificate):
+        if self.read_stored is None or not isinstance(certificate, Certificate):
             return certificate
         table = _table_of(terms)
-        proven = certificate.absent & {terms.table.index_of(operator) for operator in self.proven(terms)}
+        proven = certificate.non_signer_indices & {
+            terms.table.index_of(operator) for operator in self.proven(terms)
+        }
         if unconfirmed := proven - self._stored_in(table):
             with suppress(ChainError):
-                confirmed = await self.ask_verifier(*table, unconfirmed)
+                confirmed = await self.read_stored(*table, unconfirmed)
                 if table in self._proven:
                     self._stored[table] = self._stored_in(table) | confirmed
         stored = proven & self._stored_in(table)
         return certificate.without_proofs_of(stored) if stored else certificate
 
-    def doubt(self, terms: AttemptTerms) -> None:
+    def invalidate(self, terms: AttemptContext) -> None:
         """Clear the cached confirmations after a failed submission, because a reorg may have undone them."""
         self._stored.pop(_table_of(terms), None)
 
@@ -99,5 +101,5 @@ class NonSignerProofs:
         return self._stored.get(table, frozenset())
 
 
-def _table_of(terms: AttemptTerms) -> Table:
+def _table_of(terms: AttemptContext) -> Table:
     return terms.operator_set, terms.started.reference_timestamp

@@ -7,26 +7,26 @@ from dataclasses import dataclass, field
 from statistics import median_low
 
 PERIOD_S = 10.0
-MOST_WAITING = 500
+BACKLOG_THRESHOLD = 500
 """Backlog of responses above which flooding operators are throttled."""
 FREE_BYTES = 1024 * 1024
 """Base allowance per operator and period, in bytes."""
-TIMES_THE_MEDIAN = 10
+MEDIAN_MULTIPLIER = 10
 """Additional allowance as a multiple of the median volume, because some operators serve more sets than others."""
-MESSAGE_BYTES = 4_096
+MESSAGE_OVERHEAD_BYTES = 4_096
 """Fixed cost charged per message in addition to its size, for processing overhead."""
-IGNORED_S = 60.0
+INITIAL_BAN_S = 60.0
 """Length of the first ban. Repeat bans are longer, because each new flood delays the other operators briefly."""
-TIMES_LONGER = 4
-LONGEST_IGNORED_S = 960.0
-MOST_NAMES = 4_096
+BAN_BACKOFF_FACTOR = 4
+MAX_BAN_S = 960.0
+MAX_TRACKED_OPERATORS = 4_096
 """Maximum operators counted individually. On an unauthenticated bus, anyone can invent addresses."""
 OTHERS = "others"
 ADDRESS = re.compile(r"[0-9a-f]{40}")
 
 
 @dataclass(slots=True)
-class Sent:
+class OperatorTraffic:
     """Cumulative traffic counters for one operator."""
 
     messages: int = 0
@@ -39,38 +39,42 @@ class Sent:
 class OperatorIntake:
     """Traffic accounting by the operator address in a message's subject, which a secured bus authenticates."""
 
-    sent: dict[str, Sent] = field(default_factory=dict)
-    """Counters by hexadecimal address. `OTHERS` holds invalid addresses and those beyond `MOST_NAMES`."""
-    _taken: Counter[str] = field(default_factory=Counter)
+    traffic: dict[str, OperatorTraffic] = field(default_factory=dict)
+    """Counters by hexadecimal address. `OTHERS` holds invalid addresses and those beyond `MAX_TRACKED_OPERATORS`."""
+    _period_bytes: Counter[str] = field(default_factory=Counter)
     """The bytes charged to each operator in the current period."""
-    _ends: float = 0.0
+    _period_ends_at: float = 0.0
     _ignored_until: dict[str, float] = field(default_factory=dict)
 
     def count(self, subject: str, size: int, now: float) -> None:
         """Count a received message against the operator in its subject."""
-        if now >= self._ends:
-            self._ends = now + PERIOD_S
-            self._taken.clear()
+        if now >= self._period_ends_at:
+            self._period_ends_at = now + PERIOD_S
+            self._period_bytes.clear()
         name = subject.rpartition(".")[2]
-        if name not in self.sent and (len(self.sent) >= MOST_NAMES or not ADDRESS.fullmatch(name)):
+        if name not in self.traffic and (
+            len(self.traffic) >= MAX_TRACKED_OPERATORS or not ADDRESS.fullmatch(name)
+        ):
             name = OTHERS
-        sent = self.sent.setdefault(name, Sent())
+        sent = self.traffic.setdefault(name, OperatorTraffic())
         sent.messages += 1
         sent.bytes += size
-        self._taken[name] += size + MESSAGE_BYTES
+        self._period_bytes[name] += size + MESSAGE_OVERHEAD_BYTES
 
-    def is_calm(self, waiting: int, now: float) -> bool:
+    def is_uncongested(self, waiting: int, now: float) -> bool:
         """Return True if the backlog is small and no operator is being ignored."""
-        return waiting <= MOST_WAITING and all(until <= now for until in self._ignored_until.values())
+        return waiting <= BACKLOG_THRESHOLD and all(until <= now for until in self._ignored_until.values())
 
     def ignored(self, members: Collection[str], waiting: int, now: float) -> frozenset[str]:
         """Return the operators to ignore now, given all known `members` and the backlog size `waiting`."""
-        if waiting > MOST_WAITING and len(members) > 1:
-            limit = FREE_BYTES + TIMES_THE_MEDIAN * median_low(self._taken[member] for member in members)
-            for name, taken in self._taken.items():
+        if waiting > BACKLOG_THRESHOLD and len(members) > 1:
+            limit = FREE_BYTES + MEDIAN_MULTIPLIER * median_low(
+                self._period_bytes[member] for member in members
+            )
+            for name, taken in self._period_bytes.items():
                 if taken > limit and now >= self._ignored_until.get(name, 0.0):
-                    sent = self.sent[name]
-                    length_s = min(IGNORED_S * TIMES_LONGER**sent.ignored, LONGEST_IGNORED_S)
+                    sent = self.traffic[name]
+                    length_s = min(INITIAL_BAN_S * BAN_BACKOFF_FACTOR**sent.ignored, MAX_BAN_S)
                     self._ignored_until[name] = now + length_s
                     sent.ignored += 1
         return frozenset(name for name, until in self._ignored_until.items() if now < until)

@@ -6,18 +6,27 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.session import PhaseSession
-from aggregator.metrics import ENOUGH, PARTICIPATION, RECENT, STAKE, STALE, TABLE, THRESHOLD, Worked
+from aggregator.metrics import (
+    MIN_PHASE_SAMPLES,
+    PARTICIPATION,
+    PARTICIPATION_WINDOW,
+    STAKE,
+    STALE,
+    TABLE,
+    THRESHOLD,
+    MonitoredAttempt,
+)
 from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.workflow.identifiers import Address
 
 MAX_OPERATORS = 4_096
 """Maximum operators reported individually, since each adds a Prometheus time series."""
-LATELY_S = 3_600
+IDLE_AFTER_S = 3_600
 """A set with no phase for this long counts as idle, and its table's staleness is not reported."""
 
 
-def participation(closed: Iterable[Worked]) -> Iterator[Family | None]:
+def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family | None]:
     """Yield participation metrics over each operator set's recent phases that had at least one signature.
 
     A yielded None marks a point where the caller may return control to the event loop.
@@ -36,7 +45,7 @@ def participation(closed: Iterable[Worked]) -> Iterator[Family | None]:
         latest, shares = found[name], []
         has_room = len(expected) + len(newest.operators) <= MAX_OPERATORS
         for session, signers in latest:
-            table, could_sign = session.terms.table, session.asked()
+            table, could_sign = session.terms.table, session.expected_signers()
             # Ignore operators that have left the set.
             members = could_sign & newest.members
             if has_room:
@@ -47,30 +56,32 @@ def participation(closed: Iterable[Worked]) -> Iterator[Family | None]:
         counted = [share for share in shares if share is not None]
         if counted:
             stakes[name] = sum(counted) / len(counted)
-            thresholds[name] = max(recent.terms.phase.consensus_threshold for recent, _ in latest) / FULL
+            thresholds[name] = (
+                max(recent.terms.phase.consensus_threshold for recent, _ in latest) / FULL_BASIS_POINTS
+            )
         yield None
-    yield PARTICIPATION.counted(
+    yield PARTICIPATION.with_samples(
         {(str(operator),): signed[operator] / times for operator, times in expected.items()}
     )
-    yield STAKE.counted({(name,): share for name, share in stakes.items()})
-    yield THRESHOLD.counted({(name,): threshold for name, threshold in thresholds.items()})
+    yield STAKE.with_samples({(name,): share for name, share in stakes.items()})
+    yield THRESHOLD.with_samples({(name,): threshold for name, threshold in thresholds.items()})
 
 
 def _latest_by_set(
-    closed: Iterable[Worked],
+    closed: Iterable[MonitoredAttempt],
 ) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
     """Return each operator set's recent sessions with their signers. `closed` must be ordered oldest first."""
     found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
-        lambda: deque(maxlen=RECENT)
+        lambda: deque(maxlen=PARTICIPATION_WINDOW)
     )
     for session in (attempt.session for attempt in closed):
         if signers := session.signers():
             found[str(session.terms.operator_set)].append((session, signers))
     # Require several samples, so that one missed phase just after startup does not read as 0% participation.
-    return {name: latest for name, latest in found.items() if len(latest) >= ENOUGH}
+    return {name: latest for name, latest in found.items() if len(latest) >= MIN_PHASE_SAMPLES}
 
 
-def tables(known: Iterable[Worked]) -> Iterator[Family]:
+def operator_table_metrics(known: Iterable[MonitoredAttempt]) -> Iterator[Family]:
     """Yield the reference timestamp and staleness time of each operator set's latest table."""
     newest: dict[str, AnyTable] = {}
     active_sets: set[str] = set()
@@ -78,10 +89,10 @@ def tables(known: Iterable[Worked]) -> Iterator[Family]:
         table, name = attempt.session.terms.table, str(attempt.session.terms.operator_set)
         if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
             newest[name] = table
-        if attempt.over_s < LATELY_S:
+        if attempt.closed_for_s < IDLE_AFTER_S:
             active_sets.add(name)
-    yield TABLE.counted({(name,): table.reference_timestamp for name, table in newest.items()})
-    yield STALE.counted(
+    yield TABLE.with_samples({(name,): table.reference_timestamp for name, table in newest.items()})
+    yield STALE.with_samples(
         {
             (name,): table.reference_timestamp + table.max_staleness_s
             for name, table in newest.items()

@@ -7,24 +7,24 @@ from itertools import islice
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.timings import Step
-from aggregator.metrics import AT_RISK, ENOUGH, INBOX, OPEN, Worked
+from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN, MonitoredAttempt
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints
 
-LATEST = 20
+HISTORY_WINDOW = 20
 """Number of recent attempts used for the prediction."""
-LEEWAY = 2.0
+LATENCY_TOLERANCE_FACTOR = 2.0
 """An operator is no longer expected to sign after this multiple of its slowest recent response time."""
 
 SigningTimes = Mapping[Address, float]
 """Seconds from a phase's opening to each operator's signature. Operators that never signed are missing."""
 
 
-def longest_of(past: Sequence[SigningTimes]) -> SigningTimes | None:
+def slowest_signing_times(past: Sequence[SigningTimes]) -> SigningTimes | None:
     """Return each operator's slowest signing time in these attempts, or None if there are too few."""
-    if len(past) < ENOUGH:
+    if len(past) < MIN_PHASE_SAMPLES:
         return None
     longest: dict[Address, float] = {}
     for times in past:
@@ -33,7 +33,7 @@ def longest_of(past: Sequence[SigningTimes]) -> SigningTimes | None:
     return longest
 
 
-def falls_short(
+def is_quorum_unlikely(
     table: AnyTable,
     threshold: BasisPoints,
     signed: frozenset[Address],
@@ -46,41 +46,43 @@ def falls_short(
     """
     if longest is None:
         return False
-    expected = {operator for operator, took in longest.items() if open_s <= LEEWAY * took}
+    expected = {operator for operator, took in longest.items() if open_s <= LATENCY_TOLERANCE_FACTOR * took}
     return not quorum_reached(table.weight_of(signed | expected), table.total_weights, threshold)
 
 
-def of_the_moment(running: Iterable[Worked], closed: Sequence[Worked]) -> Iterator[Family | None]:
+def open_phase_metrics(
+    running: Iterable[MonitoredAttempt], closed: Sequence[MonitoredAttempt]
+) -> Iterator[Family | None]:
     """Yield the open, at-risk and inbox gauges. A yielded None lets the caller return control to the event loop."""
     drivers = list(running)
     # Cache per phase definition, since hundreds of open attempts usually share a few definitions.
-    longest = cache(partial(_longest, closed))
-    yield OPEN.one(len(drivers))
+    longest = cache(partial(_slowest_for_phase, closed))
+    yield OPEN.with_value(len(drivers))
     at_risk = 0
     for attempt in drivers:
         at_risk += _is_at_risk(attempt, longest)
         yield None
-    yield AT_RISK.one(at_risk)
-    yield INBOX.one(sum(attempt.waiting for attempt in drivers))
+    yield AT_RISK.with_value(at_risk)
+    yield INBOX.with_value(sum(attempt.inbox_size for attempt in drivers))
 
 
-def _is_at_risk(attempt: Worked, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
+def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
     session, terms = attempt.session, attempt.session.terms
     is_long_running = terms.plan.ticks or terms.awaits_condition
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
-    if is_long_running or terms.is_ahead or session.decision is not None:
+    if is_long_running or terms.is_speculative or session.decision is not None:
         return False
     if session.chain_time - terms.started_at > terms.length_s / 2:
         return True
     threshold = terms.phase.consensus_threshold
-    return falls_short(terms.table, threshold, session.signers(), attempt.open_s, longest(terms.phase))
+    return is_quorum_unlikely(terms.table, threshold, session.signers(), attempt.open_s, longest(terms.phase))
 
 
-def _longest(closed: Sequence[Worked], phase: PhaseDefinition) -> SigningTimes | None:
+def _slowest_for_phase(closed: Sequence[MonitoredAttempt], phase: PhaseDefinition) -> SigningTimes | None:
     alike = (attempt for attempt in reversed(closed) if attempt.session.terms.phase == phase)
-    return longest_of(
+    return slowest_signing_times(
         [
             attempt.answers.signing_times(attempt.steps.at.get(Step.OPENED, 0.0))
-            for attempt in islice(alike, LATEST)
+            for attempt in islice(alike, HISTORY_WINDOW)
         ]
     )

@@ -13,8 +13,8 @@ from functools import partial
 
 import structlog
 
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import insist
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import retry_forever
 from hourglass.bls.curve import Backend
 from hourglass.certificate.evidence import Equivocation, is_covered, key_of, statement_of
 from hourglass.certificate.slots import ObservationSlot, shares_result
@@ -87,7 +87,7 @@ class RoundConflicts:
     )
     _has_suspects: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def add(self, attestation: Attestation, terms: AttemptTerms) -> None:
+    def add(self, attestation: Attestation, terms: AttemptContext) -> None:
         """Compare an unverified attestation with the operator's earlier ones. `terms` describes its phase attempt."""
         operator, table, slot = attestation.operator, terms.table, attestation.slot
         if (
@@ -125,14 +125,18 @@ class RoundConflicts:
         while waiting := [recent for recent in self.operators.values() if recent.suspects]:
             for recent in waiting:
                 evidence = recent.suspects.popleft()
-                if await self._is_covered(evidence, recent) and await asyncio.to_thread(self._keep, evidence):
+                if await self._is_covered(evidence, recent) and await asyncio.to_thread(
+                    self._verify_and_store, evidence
+                ):
                     self.announce(evidence)
 
     async def _is_covered(self, evidence: Equivocation, recent: RecentSignatures) -> bool:
         timestamp = evidence.first.reference_timestamp
         if recent.coverage is None or recent.coverage[0] != timestamp:
             operator = evidence.operator
-            committed_at = await insist(partial(self._read_commitment, operator), operator=str(operator))
+            committed_at = await retry_forever(
+                partial(self._read_commitment, operator), operator=str(operator)
+            )
             recent.coverage = timestamp, is_covered(timestamp, committed_at)
             if not recent.coverage[1]:
                 log.info(
@@ -149,7 +153,7 @@ class RoundConflicts:
         except RevertedError:
             return None  # A judge contract from an earlier release has no commitments.
 
-    def _keep(self, evidence: Equivocation) -> bool:
+    def _verify_and_store(self, evidence: Equivocation) -> bool:
         try:
             evidence.check(self.backend)
         except RefusedError:

@@ -9,16 +9,16 @@ from enum import IntEnum
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.transactions.pricing import Cause
 
-YIELD_S = 10.0
+MAX_YIELD_S = 10.0
 """Maximum time that a transaction yields to higher priorities, which prevents starvation."""
 POLL_S = 0.1
-MOST_FOR_STRANGERS = 64
+MAX_UNSPONSORED_IN_FLIGHT = 64
 """Maximum unpaid, unsponsored transactions in flight. Each one queued for the account delays all others."""
 
 SendFor = Callable[[Call, Cause], Awaitable[Receipt]]
 
 
-class Place(IntEnum):
+class Priority(IntEnum):
     """Transaction priority. Lower values are sent first."""
 
     CERTIFICATES = 0
@@ -29,7 +29,7 @@ class Place(IntEnum):
     """All calls for unsponsored executions that paid no fee."""
 
 
-async def _creators(_call: Call) -> Cause:
+async def _always_sponsored(_call: Call) -> Cause:
     return Cause.CREATOR
 
 
@@ -38,37 +38,41 @@ class SendingOrder:
     """The priority queue for one account's transactions."""
 
     send: SendFor
-    cause_of: Callable[[Call], Awaitable[Cause]] = _creators
-    _under_way: Counter[Place] = field(default_factory=Counter)
-    _queues: dict[Place, asyncio.Lock] = field(
-        default_factory=lambda: {priority: asyncio.Lock() for priority in Place}
+    cause_of: Callable[[Call], Awaitable[Cause]] = _always_sponsored
+    _in_flight: Counter[Priority] = field(default_factory=Counter)
+    _queues: dict[Priority, asyncio.Lock] = field(
+        default_factory=lambda: {priority: asyncio.Lock() for priority in Priority}
     )
-    _for_strangers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MOST_FOR_STRANGERS))
+    _unsponsored_slots: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(MAX_UNSPONSORED_IN_FLIGHT)
+    )
 
-    async def at_once(self, call: Call) -> Receipt:
+    async def send_urgent(self, call: Call) -> Receipt:
         """Send a call that phases depend on, at the highest priority unless it is unpaid. Raises ChainError."""
-        return await self._send(call, Place.CERTIFICATES)
+        return await self._send(call, Priority.CERTIFICATES)
 
-    async def after_certificates(self, call: Call) -> Receipt:
+    async def send_deferred(self, call: Call) -> Receipt:
         """Send a delivery or scheduled start, after in-flight certificates. Raises ChainError."""
-        return await self._send(call, Place.DELIVERIES)
+        return await self._send(call, Priority.DELIVERIES)
 
-    async def _send(self, call: Call, priority: Place) -> Receipt:
+    async def _send(self, call: Call, priority: Priority) -> Receipt:
         cause = await self.cause_of(call)
         if cause is not Cause.STRANGER:
-            return await self._send_at(call, cause, priority)
-        async with self._for_strangers:
-            return await self._send_at(call, cause, Place.STRANGERS)
+            return await self._send_with_priority(call, cause, priority)
+        async with self._unsponsored_slots:
+            return await self._send_with_priority(call, cause, Priority.STRANGERS)
 
-    async def _send_at(self, call: Call, cause: Cause, priority: Place) -> Receipt:
+    async def _send_with_priority(self, call: Call, cause: Cause, priority: Priority) -> Receipt:
         clock = asyncio.get_running_loop().time
-        until = clock() + YIELD_S
+        until = clock() + MAX_YIELD_S
         # Keep FIFO order: delivering a later result first would make the consumer reject the earlier one.
         async with self._queues[priority]:
-            while any(self._under_way[higher] for higher in Place if higher < priority) and clock() < until:
+            while (
+                any(self._in_flight[higher] for higher in Priority if higher < priority) and clock() < until
+            ):
                 await asyncio.sleep(POLL_S)
-            self._under_way[priority] += 1
+            self._in_flight[priority] += 1
         try:
             return await self.send(call, cause)
         finally:
-            self._under_way[priority] -= 1
+            self._in_flight[priority] -= 1

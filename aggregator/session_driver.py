@@ -18,36 +18,36 @@ from typing import Any
 import structlog
 
 from aggregator.attempt.events import (
-    Accuse,
     AttestationReceived,
     BadSigners,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     Effect,
     Effects,
     Event,
-    NoteProblem,
     ObservationReceived,
     ProposalSigned,
     PublishRequest,
+    PublishStreamValue,
     ReadProofCost,
+    RecordProblem,
     RefusalReceived,
+    ReportEquivocation,
     SignProposal,
     SignSeries,
     SubmissionFailed,
     SubmissionMined,
     Submit,
-    TellValue,
+    TimerFired,
     WakeAfter,
-    Woken,
 )
-from aggregator.attempt.notes import SessionNotes
+from aggregator.attempt.notes import SessionDiagnostics
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
+from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
 from aggregator.change_signal import ChangeSignal
-from aggregator.equivocations import Accusations
+from aggregator.equivocations import EvidenceStore
 from aggregator.metrics import AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
 from aggregator.streams import Streams
@@ -65,31 +65,31 @@ from hourglass.chain.calls import (
     SubmitPhaseResult,
     SubmitTaskResult,
 )
-from hourglass.chain.contract_errors import DECIDED
-from hourglass.chain.endpoints.shared_reads import RecentRead
-from hourglass.common.logger import RepeatedLines
+from hourglass.chain.contract_errors import FINAL_REASONS
+from hourglass.chain.endpoints.shared_reads import CachedRead
+from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
-from hourglass.reasons import HOLDS_UP_NODE, Reason
-from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
+from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
 from messages.subjects import subject_of
 from messages.types import Proposal, SeriesProposal, digest_of
 from messages.wire import encode
 
-MAX_WAITING_BYTES = 1024 * 1024
+MAX_INBOX_BYTES_PER_OPERATOR = 1024 * 1024
 """Inbox quota per operator and session. After a restart, an operator may resend two responses for each of 168 ticks at
 once. A flooding operator fills only its own quota, and dropped responses are requested again.
 """
-ANSWER_BYTES = 512
+RESPONSE_OVERHEAD_BYTES = 512
 """The size charged per response in addition to its value, for the slot, hashes and signature."""
 
-OVERRULED = DECIDED | {Reason.PHASE_NOT_OPEN}
+ALREADY_CLOSED_REASONS = FINAL_REASONS | {Reason.PHASE_NOT_OPEN}
 """Revert reasons which mean that the contract has already closed the attempt."""
 
-Answer = ObservationReceived | AttestationReceived | RefusalReceived
+ResponseEvent = ObservationReceived | AttestationReceived | RefusalReceived
 """The events that originate on the bus, and whose volume is therefore untrusted."""
-SEEN_THROUGH = (Submit, Accuse)
+UNCANCELLABLE_EFFECTS = (Submit, ReportEquivocation)
 """Effects that run to completion even if the session closes."""
 
 log = structlog.get_logger(__name__)
@@ -98,21 +98,21 @@ SendCall = Callable[[Call], Awaitable[Receipt]]
 
 
 @dataclass(frozen=True, slots=True)
-class Edges:
+class SessionDependencies:
     """The I/O dependencies through which session drivers execute effects."""
 
     bus: Bus
     send: SendCall
     account: SigningAccount
     backend: Backend
-    accuse: Callable[[Equivocation], None] = Accusations().keep
+    store_evidence: Callable[[Equivocation], None] = EvidenceStore().add
     """Stores verified equivocation evidence. May write a file."""
     metrics: AggregatorMetrics = field(default_factory=AggregatorMetrics)
     changes: ChangeSignal = field(default_factory=ChangeSignal)
-    checks: SharedChecks = field(default_factory=SharedChecks)
+    checks: BatchVerifier = field(default_factory=BatchVerifier)
     spans: AggregatorSpans = field(default_factory=AggregatorSpans)
     proofs: NonSignerProofs = field(default_factory=NonSignerProofs)
-    repeated: RepeatedLines = field(default_factory=RepeatedLines)
+    repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     """Suppresses repeated log lines for node-wide problems, across all sessions."""
     clock: Callable[[], float] = float
     """The local wall clock. The default always returns 0, which makes ticks follow block timestamps."""
@@ -122,38 +122,38 @@ class Edges:
 
 
 @dataclass(slots=True)
-class Driver:
+class SessionDriver:
     """Runs one session. The node starts `run`, sends events with `put` (`Opened` first), and ends it with `close`."""
 
     session: PhaseSession
-    edges: Edges
+    edges: SessionDependencies
     steps: StepTimes
     spans: AttemptSpans = field(default_factory=AttemptSpans)
-    answers: AnswerTimes = field(init=False)
+    answers: ResponseTimes = field(init=False)
     dropped: int = 0
     transaction: Receipt | None = None
     opened_by: ChainTime | None = None
     """The chain time at which this node opened the session, which can be late after an outage."""
     closed_at: float | None = None
     """The event loop time at which the session closed, or None while it is open."""
-    overruled_at: float | None = None
+    reported_closed_at: float | None = None
     """Event loop time of the first revert that reported the attempt as closed. A successful transaction clears it."""
-    read_again: int = 0
+    resync_count: int = 0
     """The number of history rereads triggered by this session's missing closing event."""
-    remarks: SessionNotes = field(default_factory=SessionNotes)
-    repeated: RepeatedLines = field(default_factory=RepeatedLines)
+    diagnostics: SessionDiagnostics = field(default_factory=SessionDiagnostics)
+    repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     _inbox: list[Event] = field(default_factory=list)
-    _closes: bool = False
-    _news: asyncio.Future[None] | None = None
+    _is_closing: bool = False
+    _wakeup: asyncio.Future[None] | None = None
     """The future that `run` awaits while the inbox is empty."""
-    _waiting: dict[Address | None, int] = field(default_factory=dict)
+    _queued_bytes: dict[Address | None, int] = field(default_factory=dict)
     """Queued bytes per operator, by the address claimed in each message. Non-members share the key None."""
     _timer: asyncio.TimerHandle | None = None
-    _on_their_way: set[Published] = field(default_factory=set)
+    _publishing: set[Published] = field(default_factory=set)
     """Messages whose publication the bus has not acknowledged yet."""
 
     def __post_init__(self) -> None:
-        self.answers = AnswerTimes(self.session.terms.table)
+        self.answers = ResponseTimes(self.session.terms.table)
 
     @property
     def gas_used(self) -> int | None:
@@ -168,7 +168,7 @@ class Driver:
         return until - self.steps.at.get(Step.OPENED, until)
 
     @property
-    def over_s(self) -> float:
+    def closed_for_s(self) -> float:
         """Seconds since the session closed, or 0 while it is open."""
         return 0.0 if self.closed_at is None else asyncio.get_running_loop().time() - self.closed_at
 
@@ -178,41 +178,41 @@ class Driver:
         return self.session.decision is None and self.closed_at is None
 
     @property
-    def waiting(self) -> int:
+    def inbox_size(self) -> int:
         """The number of events in the inbox."""
         return len(self._inbox)
 
     def put(self, event: Event) -> None:
         """Queue an event. A response is dropped and counted if its operator's inbox quota is full."""
         # Internal events are few and are never resent, so they bypass the quota.
-        if not isinstance(event, Answer) or self._has_room(event):
+        if not isinstance(event, ResponseEvent) or self._has_room(event):
             self._inbox.append(event)
-            self._tell()
+            self._wake_runner()
 
-    def tell_time(self, chain_time: ChainTime) -> None:
+    def advance_chain_time(self, chain_time: ChainTime) -> None:
         """Pass a new chain time to the session, queuing an event only if the session must act on it."""
-        if not self.session.notes(chain_time):
-            self.put(ClockMoved(chain_time, self._tick_time(chain_time)))
+        if not self.session.absorb_chain_time(chain_time):
+            self.put(ChainTimeAdvanced(chain_time, self._tick_time(chain_time)))
 
-    def _has_room(self, response: Answer) -> bool:
+    def _has_room(self, response: ResponseEvent) -> bool:
         sender = response.message.operator
         quota_key = sender if sender in self.session.terms.table.members else None
-        waiting = self._waiting.get(quota_key, 0) + _size(response)
-        if waiting > MAX_WAITING_BYTES:
+        waiting = self._queued_bytes.get(quota_key, 0) + _size(response)
+        if waiting > MAX_INBOX_BYTES_PER_OPERATOR:
             self.dropped += 1
             self._log(quota_key, Reason.INBOX_FULL, f"{self.dropped} responses dropped so far.")
             return False
-        self._waiting[quota_key] = waiting
+        self._queued_bytes[quota_key] = waiting
         return True
 
     def close(self) -> None:
         """Make `run` return after it has processed the queued events."""
-        self._closes = True
-        self._tell()
+        self._is_closing = True
+        self._wake_runner()
 
-    def _tell(self) -> None:
-        if self._news is not None and not self._news.done():
-            self._news.set_result(None)
+    def _wake_runner(self) -> None:
+        if self._wakeup is not None and not self._wakeup.done():
+            self._wakeup.set_result(None)
 
     async def run(self) -> None:
         """Process events until closed. Then finish submissions and evidence checks, and cancel all other effects."""
@@ -220,24 +220,24 @@ class Driver:
         async with asyncio.TaskGroup() as group:
             # The effect tasks to cancel when the session closes.
             tasks: set[asyncio.Task[None]] = set()
-            while self._inbox or not self._closes:
+            while self._inbox or not self._is_closing:
                 if not self._inbox:
-                    self._news = loop.create_future()
-                    await self._news
+                    self._wakeup = loop.create_future()
+                    await self._wakeup
                     continue
                 events, self._inbox = self._inbox, []
-                self._waiting.clear()
+                self._queued_bytes.clear()
                 for effect in self._receive(events, loop.time()):
                     work = self._perform(effect)
                     if work is None:
                         continue
                     task = group.create_task(work)
-                    if not isinstance(effect, SEEN_THROUGH):
+                    if not isinstance(effect, UNCANCELLABLE_EFFECTS):
                         tasks.add(task)
                         task.add_done_callback(tasks.discard)
             self.closed_at = loop.time()
             if self.session.decision is not None:
-                self.edges.proofs.note_absent(self.session.terms, self.session.decision)
+                self.edges.proofs.record_proven(self.session.terms, self.session.decision)
             if self._timer is not None:
                 self._timer.cancel()
             for task in tasks:
@@ -248,22 +248,22 @@ class Driver:
         had_quorum = Step.QUORUM in self.steps.at
         for event in events:
             self.steps.note(event, now)
-            if isinstance(event, Answer):
-                self.answers.heard(event, now)
+            if isinstance(event, ResponseEvent):
+                self.answers.record(event, now)
         was_decided = self.session.decision is not None
         effects = self.session.receive_all(events, now)
         if not was_decided and self.session.decision is not None:
-            self.edges.proofs.note_silent(self.session.terms, self.session.silent())
+            self.edges.proofs.record_non_responders(self.session.terms, self.session.non_responders())
         for effect in effects:
             self.steps.note(effect, now)
         if not had_quorum:
-            self._note_load()
-        if self.session.is_hopeless:
+            self._update_load()
+        if self.session.is_speculation_blocked:
             self.close()
-        self.edges.changes.tell(self.session.terms.slot.execution_id)
+        self.edges.changes.notify(self.session.terms.slot.execution_id)
         return effects
 
-    def _note_load(self) -> None:
+    def _update_load(self) -> None:
         """Update the shared operator load estimate. It is called only until quorum, as later responses add nothing."""
         load, terms = self.session.pace.load, self.session.terms
         if Step.ASKED in self.steps.at and not self.answers.at:
@@ -271,7 +271,7 @@ class Driver:
         else:
             load.unanswered.discard(id(self))
         if Step.QUORUM in self.steps.at and not terms.awaits_condition:
-            load.quorums_s.extend(self.steps.answered_s)
+            load.quorum_latencies_s.extend(self.steps.quorum_latency_s)
 
     def _wake_after(self, seconds: float) -> None:
         if self._timer is not None:
@@ -279,48 +279,48 @@ class Driver:
         self._timer = asyncio.get_running_loop().call_later(seconds, self._wake)
 
     def _wake(self) -> None:
-        self.put(Woken(self._tick_time(self.session.chain_time)))
+        self.put(TimerFired(self._tick_time(self.session.chain_time)))
 
     def _tick_time(self, newest: ChainTime) -> float:
         """Return the current tick time, or 0 for a phase without ticks."""
         edges = self.edges
-        return 0.0 if self.session.ticking is None else edges.tick_clock.now(edges.clock(), newest)
+        return 0.0 if self.session.tick_tracker is None else edges.tick_clock.now(edges.clock(), newest)
 
     def _perform(self, effect: Effect) -> Coroutine[Any, Any, None] | None:
         """Execute a fast effect and return None, or return a coroutine for a slow effect to run as a task."""
         match effect:
             case WakeAfter(seconds):
                 self._wake_after(seconds)
-            case NoteProblem(operator, reason, detail):
+            case RecordProblem(operator, reason, detail):
                 self._log(operator, reason, detail)
             case PublishRequest(message):
                 return self._publish(message)
-            case TellValue(decision) if self.edges.streams is not None:
+            case PublishStreamValue(decision) if self.edges.streams is not None:
                 return self.edges.streams.publish(self.session.terms, decision)
             case SignProposal() | SignSeries():
                 return self._propose(effect)
             case Certify():
                 return self._certify(effect)
             case ReadProofCost():
-                return self._take_proof_cost()
+                return self._provide_proof_cost()
             case Submit():
                 return self._submit(effect)
-            case Accuse(evidence):
-                return asyncio.to_thread(self._accuse, evidence)
+            case ReportEquivocation(evidence):
+                return asyncio.to_thread(self._verify_and_store_evidence, evidence)
         return None
 
     async def _publish(self, message: Published) -> None:
         """Publish a message, unless an identical one is still in flight on a slow bus."""
-        if message in self._on_their_way:
+        if message in self._publishing:
             return
-        self._on_their_way.add(message)
+        self._publishing.add(message)
         try:
             publish = partial(self.edges.bus.publish, str(subject_of(message)), encode(message))
             await self.spans.publishing(message, publish)
         except (BusError, DecodeError) as error:
             self._log(operator=None, reason=error.reason, detail=error.detail)
         finally:
-            self._on_their_way.discard(message)
+            self._publishing.discard(message)
 
     async def _propose(self, effect: SignProposal | SignSeries) -> None:
         """Sign a proposal and queue it. If the signer fails, as a remote one may, this node skips the round."""
@@ -345,13 +345,13 @@ class Driver:
     async def _certify(self, effect: Certify) -> None:
         self.put(await self.spans.certifying(effect.slot, partial(self._make_certificate, effect)))
 
-    async def _make_certificate(self, effect: Certify) -> CertificateHolds | BadSigners:
+    async def _make_certificate(self, effect: Certify) -> CertificateVerified | BadSigners:
         """Verify the aggregate signature, and identify the invalid signers only if that fails."""
         table, backend = self.session.terms.table, self.edges.backend
         certificate = await self.edges.checks.certify(table, effect.message_hash, effect.signatures, backend)
         if isinstance(certificate, BadSignatures):
             return BadSigners(effect.slot, effect.digest, certificate.operators)
-        return CertificateHolds(effect.slot, effect.digest, certificate, tuple(effect.signatures))
+        return CertificateVerified(effect.slot, effect.digest, certificate, tuple(effect.signatures))
 
     async def _submit(self, effect: Submit) -> None:
         terms = self.session.terms
@@ -366,14 +366,14 @@ class Driver:
                 slot.phase_index,
                 effect.round,
                 effect.result,
-                await self.edges.proofs.shortened(terms, certificate),
+                await self.edges.proofs.strip_stored_proofs(terms, certificate),
                 effect.is_contested,
-                like=_like(terms, certificate),
+                gas_profile_key=_gas_estimate_key(terms, certificate),
             )
         with suppress(ChainError):  # `send` has already reported the failure to the session
             await self.send(call)
 
-    def _take_proof_cost(self) -> Coroutine[Any, Any, None] | None:
+    def _provide_proof_cost(self) -> Coroutine[Any, Any, None] | None:
         """Queue the cached proof cost, or return a coroutine that reads it from the chain."""
         costs = self.edges.proofs.costs
         if costs is None:
@@ -383,21 +383,21 @@ class Driver:
         self.put(self.edges.proofs.cost(self.session.terms, *known))
         return None
 
-    async def _read_proof_cost(self, costs: RecentRead[GasCosts]) -> None:
+    async def _read_proof_cost(self, costs: CachedRead[GasCosts]) -> None:
         """Read gas prices and queue the proof cost. On failure, the session keeps its default grace period."""
         try:
             self.put(self.edges.proofs.cost(self.session.terms, *await costs.read()))
         except ChainError as error:
             self._log(operator=None, reason=error.reason, detail=error.detail)
 
-    def _accuse(self, evidence: Equivocation) -> None:
+    def _verify_and_store_evidence(self, evidence: Equivocation) -> None:
         """Verify and store equivocation evidence. This blocks on pairings and file I/O, so run it in a thread."""
         try:
             evidence.check(self.edges.backend)
         except RefusedError:
             # A signature is invalid, possibly from an impostor. The tally drops it when it is verified there.
             return
-        self.edges.accuse(evidence)
+        self.edges.store_evidence(evidence)
 
     async def send(self, call: Call) -> None:
         """Send a transaction for this phase or task, and report the outcome to the session. Raises ChainError."""
@@ -405,20 +405,20 @@ class Driver:
             self.transaction = await self.spans.sending(self.edges.send, call)
         except ChainError as error:
             is_foretold = isinstance(error, RevertedError) and error.is_foretold
-            if error.reason in OVERRULED and not is_foretold and self.overruled_at is None:
-                self.overruled_at = asyncio.get_running_loop().time()
-            self.edges.proofs.doubt(self.session.terms)
+            if error.reason in ALREADY_CLOSED_REASONS and not is_foretold and self.reported_closed_at is None:
+                self.reported_closed_at = asyncio.get_running_loop().time()
+            self.edges.proofs.invalidate(self.session.terms)
             self.put(SubmissionFailed(error.reason, error.detail))
             raise
-        self.overruled_at = None
+        self.reported_closed_at = None
         self.steps.mark(Step.MINED, asyncio.get_running_loop().time())
         self.put(SubmissionMined())
 
     def _log(self, operator: Address | None, reason: Reason, detail: str) -> None:
         slot = self.session.terms.slot
-        self.edges.metrics.noted[reason] += 1
-        self.remarks.note(operator, reason, detail)
-        is_node_wide = operator is None and reason in HOLDS_UP_NODE
+        self.edges.metrics.session_problems[reason] += 1
+        self.diagnostics.record(operator, reason, detail)
+        is_node_wide = operator is None and reason in NODE_BLOCKING_REASONS
         times = (self.edges.repeated if is_node_wide else self.repeated).times((reason, operator))
         if not times:
             return
@@ -434,22 +434,22 @@ class Driver:
         )
 
 
-def _size(response: Answer) -> int:
+def _size(response: ResponseEvent) -> int:
     match response:
         case AttestationReceived(message):
-            return ANSWER_BYTES + len(message.result)
+            return RESPONSE_OVERHEAD_BYTES + len(message.result)
         case ObservationReceived(message):
-            return ANSWER_BYTES + len(message.observation.value)
+            return RESPONSE_OVERHEAD_BYTES + len(message.observation.value)
         case RefusalReceived(message):
-            return ANSWER_BYTES + len(message.detail)
+            return RESPONSE_OVERHEAD_BYTES + len(message.detail)
 
 
-def _like(terms: AttemptTerms, certificate: AnyCertificate) -> Hashable:
+def _gas_estimate_key(terms: AttemptContext, certificate: AnyCertificate) -> Hashable:
     """Return the gas estimate cache key for a submission, or None if its gas cannot be reused.
 
     The key includes the non-signers, which each cost gas. ECDSA certificates have no key, because their cost depends on
     the search for each signer.
     """
-    if terms.like is None or not isinstance(certificate, Certificate):
+    if terms.gas_estimate_key is None or not isinstance(certificate, Certificate):
         return None
-    return terms.like, certificate.absent
+    return terms.gas_estimate_key, certificate.non_signer_indices

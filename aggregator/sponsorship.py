@@ -19,7 +19,7 @@ from hourglass.errors import ChainError
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
-PATIENCE_S = 1.0
+READ_TIMEOUT_S = 1.0
 """Timeout for sponsorship reads. On timeout, the current transaction is treated as unsponsored."""
 
 Classifier = Callable[[Call], Awaitable[Cause | None]]
@@ -49,7 +49,7 @@ class Initiators(Accounts, Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Started:
+class ExecutionSponsorship:
     """The sponsorship class of an execution, and the creator of its workflow."""
 
     cause: Cause
@@ -58,17 +58,17 @@ class Started:
 
 
 @dataclass(slots=True)
-class Causes:
+class SponsorshipResolver:
     """Determines who sponsors executions and calls. An execution started by its creator needs no RPC request."""
 
     source: Executions
     initiators: Initiators | None = None
     """Reads initiator contracts and fee payments. If None, no execution counts as having paid a fee."""
     _classifiers: list[Classifier] = field(default_factory=list)
-    _executions: ChainCache[ExecutionId, Started] = field(init=False)
+    _executions: ChainCache[ExecutionId, ExecutionSponsorship] = field(init=False)
 
     def __post_init__(self) -> None:
-        self._executions = ChainCache(self._find)
+        self._executions = ChainCache(self._read_sponsorship)
 
     def register(self, classifier: Classifier) -> None:
         """Add a classifier for an extension's calls."""
@@ -77,40 +77,40 @@ class Causes:
     async def cause_of(self, call: Call) -> Cause:
         """Classify a call. It counts as a third party's if the chain does not respond in time."""
         if isinstance(call, SubmitPhaseResult | CheckPhaseTimeout):
-            started = await self.started(call.execution_id)
+            started = await self.sponsorship_of(call.execution_id)
             return Cause.STRANGER if started is None else started.cause
         for classify in self._classifiers:
             if (cause := await classify(call)) is not None:
                 return cause
         return Cause.CREATOR
 
-    async def is_own_start(self, execution_id: ExecutionId) -> bool:
+    async def is_sponsored(self, execution_id: ExecutionId) -> bool:
         """Return True if the workflow's creator or a sponsored account started the execution. Raises ChainError."""
         if self.source.creator_that_started(execution_id) is not None:
             return True
-        found = await self._find(execution_id)
+        found = await self._read_sponsorship(execution_id)
         return found is not None and found.cause is Cause.CREATOR
 
-    def expect(self, execution_id: ExecutionId) -> None:
+    def prefetch(self, execution_id: ExecutionId) -> None:
         """Prefetch an execution's sponsorship, so that its transactions do not wait for the read."""
         if self.source.creator_that_started(execution_id) is None:
-            self._executions.ask({execution_id})
+            self._executions.prefetch({execution_id})
 
-    async def started(self, execution_id: ExecutionId) -> Started | None:
+    async def sponsorship_of(self, execution_id: ExecutionId) -> ExecutionSponsorship | None:
         """Return who caused the execution, or None if the chain does not respond in time."""
         if (creator := self.source.creator_that_started(execution_id)) is not None:
-            return Started(Cause.CREATOR, creator)
-        return (await self._executions.look_up((execution_id,), PATIENCE_S)).get(execution_id)
+            return ExecutionSponsorship(Cause.CREATOR, creator)
+        return (await self._executions.look_up((execution_id,), READ_TIMEOUT_S)).get(execution_id)
 
-    async def _find(self, execution_id: ExecutionId) -> Started | None:
+    async def _read_sponsorship(self, execution_id: ExecutionId) -> ExecutionSponsorship | None:
         execution = await self.source.chain.execution(execution_id)
         if execution is None:
             return None
         creator = (await self.source.workflow(execution.workflow_id)).creator
         if await self.authorization.sponsors(creator, execution):
-            return Started(Cause.CREATOR, creator)
+            return ExecutionSponsorship(Cause.CREATOR, creator)
         has_paid = self.initiators is not None and await self.initiators.has_paid(execution_id)
-        return Started(Cause.PAYING_STRANGER if has_paid else Cause.STRANGER, creator)
+        return ExecutionSponsorship(Cause.PAYING_STRANGER if has_paid else Cause.STRANGER, creator)
 
     @property
     def authorization(self) -> Authorization:
@@ -121,5 +121,5 @@ class Causes:
 async def confirmed_in_time(read: Awaitable[bool]) -> bool:
     """Return the result of a chain read, or False if the read fails or times out."""
     with suppress(ChainError, TimeoutError):
-        return await asyncio.wait_for(read, PATIENCE_S)
+        return await asyncio.wait_for(read, READ_TIMEOUT_S)
     return False

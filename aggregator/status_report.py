@@ -13,14 +13,14 @@ from prometheus_client.metrics_core import Metric as Family
 from aggregator.account_balance import AccountBalance
 from aggregator.attempt.snapshot import known_ticks, snapshot
 from aggregator.attempt.timings import Step
-from aggregator.equivocations import MAX_KEPT, Accusations
+from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
-from aggregator.leader_rotation import Turns
-from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED, received
-from aggregator.participation import participation, tables
-from aggregator.phases_at_risk import of_the_moment
-from aggregator.responses import Answers
-from aggregator.session_driver import Driver, Edges
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED_BLOCK, operator_traffic_metrics
+from aggregator.participation import operator_table_metrics, participation_metrics
+from aggregator.phases_at_risk import open_phase_metrics
+from aggregator.responses import ResponseRouter
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import AggregatorStatus, AttemptStatus
 from aggregator.work.phases import PhaseWork
@@ -28,7 +28,7 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
-from hourglass.monitoring.event_loop import LoopShare
+from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -36,13 +36,13 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 class NodeParts(Protocol):
     """The parts of an `AggregatorNode` that a report reads."""
 
-    turns: Turns
-    edges: Edges
+    turns: LeaderRotation
+    edges: SessionDependencies
     source: PhaseSource
     phases: PhaseWork
     tasks: PhaseWork | None
-    answers: Answers
-    accusations: Accusations
+    answers: ResponseRouter
+    accusations: EvidenceStore
     extensions: Sequence[Extension]
     main_tasks: tuple[asyncio.Task[None], ...]
 
@@ -75,7 +75,7 @@ class NodeReport:
 
     async def status(self) -> AggregatorStatus:
         """Return the response body of `GET /status`."""
-        node, share = self.node, LoopShare()
+        node, share = self.node, LoopThrottle()
         head = node.head
         tasks = () if node.tasks is None else node.tasks.drivers.values()
         return {
@@ -84,9 +84,10 @@ class NodeReport:
             "chain_time": None if head is None else head.timestamp,
             "executions": len(node.source.history.executions),
             "open_phases": [
-                attempt_status async for _, attempt_status in status_of(node.phases.drivers.values(), share)
+                attempt_status
+                async for _, attempt_status in attempt_statuses(node.phases.drivers.values(), share)
             ],
-            "open_tasks": [attempt_status async for _, attempt_status in status_of(tasks, share)],
+            "open_tasks": [attempt_status async for _, attempt_status in attempt_statuses(tasks, share)],
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
         }
 
@@ -102,20 +103,20 @@ class NodeReport:
         if label != "operator":
             return None
         operator = Address.parse(value)
-        remarks = (driver.remarks.operators.get(operator) for driver in reversed(self.over()))
+        remarks = (driver.diagnostics.operators.get(operator) for driver in reversed(self.closed_attempts()))
         latest = next(
             (problem for problem in remarks if problem and problem.reason is not Reason.NOT_AHEAD), None
         )
         return HourglassError(Reason.NO_ANSWER if latest is None else latest.reason)
 
-    def over(self) -> list[Driver]:
+    def closed_attempts(self) -> list[SessionDriver]:
         """Return the closed phase attempts and tasks that are still in memory, oldest first."""
-        drivers = [driver for work in self.node.sessions for driver in work.remembered.values()]
+        drivers = [driver for work in self.node.sessions for driver in work.closed_sessions.values()]
         return sorted(drivers, key=lambda driver: driver.closed_at or 0.0)
 
-    def plain_tasks(self) -> list[Driver] | None:
+    def mailbox_tasks(self) -> list[SessionDriver] | None:
         """Return the open and recent TaskMailbox tasks, oldest first, or None if the node serves no tasks."""
-        return None if self.node.tasks is None else list(self.node.tasks.known())
+        return None if self.node.tasks is None else list(self.node.tasks.all_drivers())
 
     def result_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
         """Return the extensions' state of each result of an execution."""
@@ -133,58 +134,61 @@ class NodeReport:
 
         `phases` is an asynchronous iterator over the attempts that this node is running or still has in memory.
         """
-        attempts = (driver for work in self.node.sessions for driver in work.known())
+        attempts = (driver for work in self.node.sessions for driver in work.all_drivers())
         matching = [driver for driver in attempts if driver.session.terms.slot.execution_id == execution_id]
-        status: dict[str, object] = {"execution": "0x" + execution_id.hex(), "phases": details_of(matching)}
+        status: dict[str, object] = {
+            "execution": "0x" + execution_id.hex(),
+            "phases": attempt_details(matching),
+        }
         for extension in self.node.extensions:
             status.update(extension.execution_status(execution_id))
         return status
 
     def families(self, balance: AccountBalance) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
-        node, metrics, closed = self.node, self.node.edges.metrics, self.over()
+        node, metrics, closed = self.node, self.node.edges.metrics, self.closed_attempts()
         yield from metrics.events()
         yield metrics.refusals(node.answers.refused)
-        yield from received(node.answers.intake.sent)
-        yield from of_the_moment(
+        yield from operator_traffic_metrics(node.answers.intake.traffic)
+        yield from open_phase_metrics(
             [driver for work in node.sessions for driver in work.drivers.values()], closed
         )
-        yield from participation(closed)
-        yield from tables([driver for work in node.sessions for driver in work.known()])
-        yield FOLLOWED.one(None if node.head is None else node.head.number)
-        yield EVIDENCE.one(len(node.accusations.found))
-        yield EVIDENCE_AT.one(node.accusations.found_at)
+        yield from participation_metrics(closed)
+        yield from operator_table_metrics([driver for work in node.sessions for driver in work.all_drivers()])
+        yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)
+        yield EVIDENCE.with_value(len(node.accusations.found))
+        yield EVIDENCE_AT.with_value(node.accusations.found_at)
         yield from balance.families()
         for extension in node.extensions:
             yield from extension.metrics()
 
 
-@lru_cache(MAX_KEPT)
+@lru_cache(MAX_EVIDENCE_ENTRIES)
 def _as_data(evidence: Equivocation) -> dict[str, Any]:
     """Convert evidence to JSON-compatible data. It is cached so that polling a long evidence list stays cheap."""
     found: dict[str, Any] = json.loads(encode_evidence(evidence))
     return found
 
 
-async def status_of(
-    drivers: Iterable[Driver], share: LoopShare
-) -> AsyncIterator[tuple[Driver, AttemptStatus]]:
+async def attempt_statuses(
+    drivers: Iterable[SessionDriver], share: LoopThrottle
+) -> AsyncIterator[tuple[SessionDriver, AttemptStatus]]:
     """Yield each driver with its session's status, returning control to the event loop between drivers."""
     for driver in tuple(drivers):
-        ticks = await share.each(known_ticks(driver.session))
+        ticks = await share.collect(known_ticks(driver.session))
         attempt_status = snapshot(driver.session, ticks, is_over=driver.closed_at is not None)
         await share.pause()
         yield driver, attempt_status
         await share.pause()
 
 
-async def details_of(drivers: Iterable[Driver]) -> AsyncIterator[dict[str, Any]]:
+async def attempt_details(drivers: Iterable[SessionDriver]) -> AsyncIterator[dict[str, Any]]:
     """Yield each session's status, extended with recorded problems and timings."""
-    clock, share = time.time() - asyncio.get_running_loop().time(), LoopShare()
-    async for driver, attempt_status in status_of(drivers, share):
-        details = driver.remarks.added_to(attempt_status) | {
+    clock, share = time.time() - asyncio.get_running_loop().time(), LoopThrottle()
+    async for driver, attempt_status in attempt_statuses(drivers, share):
+        details = driver.diagnostics.annotate(attempt_status) | {
             "journey": driver.steps.seconds(),
-            "answers": driver.answers.told(driver.steps.at.get(Step.OPENED, 0.0)),
+            "answers": driver.answers.as_data(driver.steps.at.get(Step.OPENED, 0.0)),
             "opened_at": clock + driver.steps.at.get(Step.OPENED, 0.0),
             "opened_by": driver.opened_by,
             "open_s": driver.open_s,

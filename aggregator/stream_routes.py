@@ -12,13 +12,13 @@ import json
 
 from aiohttp import web
 
-from aggregator.streams import Streamed, StreamKey, Streams
+from aggregator.streams import ProvenStreamValue, StreamKey, Streams
 from hourglass.monitoring.status_server import RequestHandler
 from hourglass.workflow.identifiers import WorkflowId
 
 MAX_WATCHERS = 256
 """Maximum number of connections waiting for stream values."""
-SILENCE_S = 15.0
+KEEPALIVE_INTERVAL_S = 15.0
 """Idle time after which a keepalive comment is sent to detect closed connections."""
 HEADERS = {
     "Content-Type": "text/event-stream",
@@ -33,15 +33,15 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
     """Return the stream routes as pairs of path and handler."""
 
     async def latest(request: web.Request) -> web.StreamResponse:
-        key = _stream_in(request, streams)
+        key = _requested_stream(request, streams)
         if key is None:
-            return _nothing(streams)
+            return _not_found(streams)
         return web.json_response(streams.latest[key].as_data())
 
     async def events(request: web.Request) -> web.StreamResponse:
-        key = _stream_in(request, streams)
+        key = _requested_stream(request, streams)
         if key is None:
-            return _nothing(streams)
+            return _not_found(streams)
         if streams.watchers >= MAX_WATCHERS:
             return web.json_response(
                 {"error": f"Too many subscribers: the limit is {MAX_WATCHERS} connections."}, status=503
@@ -52,14 +52,14 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
         try:
             while is_open:
                 try:
-                    async with asyncio.timeout(SILENCE_S):
-                        value = await streams.after(key, time)
+                    async with asyncio.timeout(KEEPALIVE_INTERVAL_S):
+                        value = await streams.wait_for_newer(key, time)
                 except TimeoutError:
                     await response.write(b": nothing new\n\n")
                     continue
                 is_open = value is not None
                 if value is not None:
-                    await response.write(_event(value))
+                    await response.write(_encode_event(value))
                     time = value.time
         except ConnectionError:
             pass  # The client disconnected.
@@ -68,11 +68,11 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
     return [(f"/streams/{WORKFLOW}/latest", latest), (f"/streams/{WORKFLOW}/events", events)]
 
 
-def _event(value: Streamed) -> bytes:
+def _encode_event(value: ProvenStreamValue) -> bytes:
     return f"id: {value.time}\ndata: {json.dumps(value.as_data())}\n\n".encode()
 
 
-def _nothing(streams: Streams) -> web.Response:
+def _not_found(streams: Streams) -> web.Response:
     detail = (
         "This aggregator cannot prove stream values, because `chain.deliveries` is not configured."
         if streams.number_of is None
@@ -81,7 +81,7 @@ def _nothing(streams: Streams) -> web.Response:
     return web.json_response({"error": detail}, status=404)
 
 
-def _stream_in(request: web.Request, streams: Streams) -> StreamKey | None:
+def _requested_stream(request: web.Request, streams: Streams) -> StreamKey | None:
     workflow = WorkflowId(bytes.fromhex(request.match_info["workflow"][2:]))
     try:
         payload = bytes.fromhex(request.query.get("payload", "").removeprefix("0x"))

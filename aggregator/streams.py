@@ -11,7 +11,7 @@ from typing import Any
 import structlog
 
 from aggregator.attempt.events import Decision
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.signals import Signal
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
@@ -28,7 +28,7 @@ from hourglass.workflow.streams import StreamValue
 MAX_STREAMS = 4_096
 """Maximum streams kept in memory, since anyone who pays can start one. The oldest is evicted."""
 
-NumberOf = Callable[[ExecutionId], Awaitable[int]]
+SequenceNumberReader = Callable[[ExecutionId], Awaitable[int]]
 StreamKey = tuple[WorkflowId, PhaseIndex, bytes]
 """Identifies a stream by workflow ID, phase index and payload hash."""
 
@@ -36,7 +36,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Streamed:
+class ProvenStreamValue:
     """A certified stream value, with a proof that programs and contracts can verify."""
 
     execution_id: ExecutionId
@@ -70,7 +70,7 @@ class Streamed:
 
 
 @dataclass(frozen=True, slots=True)
-class _Start:
+class _ExecutionStart:
     """The start parameters that an execution's ID commits to."""
 
     workflow_id: WorkflowId
@@ -85,22 +85,26 @@ class Streams:
     """The latest value of each stream on this node. Use it only from the event loop."""
 
     chain: Chain
-    number_of: NumberOf | None
+    number_of: SequenceNumberReader | None
     """Reads an execution's sequence number. If None, no proofs can be built and no values are published."""
-    latest: BoundedCache[StreamKey, Streamed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
+    latest: BoundedCache[StreamKey, ProvenStreamValue] = field(
+        default_factory=lambda: BoundedCache(MAX_STREAMS)
+    )
     closed: bool = False
     """True once the node is shutting down and subscribers should exit."""
-    certified: Signal[[StreamKey, Streamed]] = field(default_factory=Signal)
+    certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
     """Emitted for each new value."""
-    _starts: BoundedCache[ExecutionId, _Start] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
+    _starts: BoundedCache[ExecutionId, _ExecutionStart] = field(
+        default_factory=lambda: BoundedCache(MAX_STREAMS)
+    )
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
-    async def publish(self, terms: AttemptTerms, decision: Decision) -> None:
+    async def publish(self, terms: AttemptContext, decision: Decision) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
         if self.number_of is None or terms.phase.dependencies:
             return
         try:
-            start = await self._start_of(terms.slot.execution_id, self.number_of)
+            start = await self._read_start(terms.slot.execution_id, self.number_of)
         except ChainError as error:
             log.info("a stream's value is not told", reason=error.reason.code, detail=error.detail)
             return
@@ -119,7 +123,7 @@ class Streams:
         before = self.latest.get(key)
         if before is None or before.time < proof.signed.time:
             plan = decode_continuous(terms.phase.metadata)
-            new = Streamed(
+            new = ProvenStreamValue(
                 slot.execution_id,
                 terms.phase.name,
                 proof,
@@ -129,7 +133,7 @@ class Streams:
                 certificate_allowance(decision.certificate, len(terms.table.operators)),
             )
             self.latest.put_newest(key, new)
-            self._tell(key)
+            self._notify(key)
             self.certified.emit(key, new)
 
     def find(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
@@ -141,7 +145,7 @@ class Streams:
         ]
         return min(found, default=None)
 
-    async def after(self, key: StreamKey, time: int) -> Streamed | None:
+    async def wait_for_newer(self, key: StreamKey, time: int) -> ProvenStreamValue | None:
         """Wait for a value newer than `time` and return it, or return None when the node stops."""
         while not self.closed:
             latest = self.latest.get(key)
@@ -167,21 +171,23 @@ class Streams:
         """Mark the streams as closed and wake all subscribers."""
         self.closed = True
         for key in tuple(self._waiting):
-            self._tell(key)
+            self._notify(key)
 
-    def _tell(self, key: StreamKey) -> None:
+    def _notify(self, key: StreamKey) -> None:
         for wakeup in self._waiting.pop(key, ()):
             if not wakeup.done():
                 wakeup.set_result(None)
 
-    async def _start_of(self, execution_id: ExecutionId, number_of: NumberOf) -> _Start:
+    async def _read_start(
+        self, execution_id: ExecutionId, number_of: SequenceNumberReader
+    ) -> _ExecutionStart:
         if execution_id not in self._starts:
             number = await number_of(execution_id)
             view = await self.chain.execution(execution_id)
             workflow = None if view is None else await self.chain.workflow(view.workflow_id)
             if view is None or workflow is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION, "A reorg removed the execution.")
-            self._starts[execution_id] = _Start(
+            self._starts[execution_id] = _ExecutionStart(
                 view.workflow_id, workflow.creator, workflow.version, number, view.initiator
             )
         return self._starts[execution_id]

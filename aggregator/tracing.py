@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Call, Receipt
-from hourglass.monitoring.tracing import NOBODY, Span, SpanContext, Tracer, about, step
+from hourglass.monitoring.tracing import NOOP_TRACER, Span, SpanContext, Tracer, report_span, slot_attributes
 from hourglass.reasons import reason_by_code
 from hourglass.workflow.identifiers import Round, Tick
 from messages.types import (
@@ -33,97 +33,99 @@ Published = PhaseRequest | Proposal | SeriesProposal | TickCertificate
 class AggregatorSpans:
     """Creates the root span of each phase attempt or task."""
 
-    tracer: Tracer = NOBODY
+    tracer: Tracer = NOOP_TRACER
 
     def begin(self, slot: ObservationSlot) -> "AttemptSpans":
         """Start the trace of a phase attempt or task. It records nothing if the execution is not sampled."""
-        if not self.tracer.follows(slot.execution_id):
+        if not self.tracer.is_sampled(slot.execution_id):
             return AttemptSpans()
         name = "task" if slot.kind is ContractKind.TASK else f"phase {slot.phase_index}"
-        return AttemptSpans(self.tracer, Span(name, SpanContext.new(slot.execution_id), None, about(slot)))
+        return AttemptSpans(
+            self.tracer, Span(name, SpanContext.new(slot.execution_id), None, slot_attributes(slot))
+        )
 
 
 @dataclass(slots=True)
 class AttemptSpans:
     """The spans of one phase attempt or task."""
 
-    tracer: Tracer = NOBODY
-    whole: Span | None = None
+    tracer: Tracer = NOOP_TRACER
+    root: Span | None = None
     """The attempt's root span, or None if the attempt is not traced."""
     _steps: int = 0
-    _asked: dict[tuple[type[Published], Tick, Round], Span] = field(default_factory=dict)
+    _publish_spans: dict[tuple[type[Published], Tick, Round], Span] = field(default_factory=dict)
     """The span of the first publication per message type, tick and round. Retries reuse it."""
 
     def end(self, is_decided: bool) -> None:
         """End and export the root span when the session closes."""
-        if self.whole is not None:
-            self.whole.attributes = {**self.whole.attributes, "hourglass.decided": is_decided}
-            self.tracer.tell(self.whole)
+        if self.root is not None:
+            self.root.attributes = {**self.root.attributes, "hourglass.decided": is_decided}
+            self.tracer.export(self.root)
 
     def step(self, name: str) -> AbstractContextManager[None]:
         """Return a context manager that traces one step."""
-        return step(self.tracer, self._next(name))
+        return report_span(self.tracer, self._new_child(name))
 
     def publishing(
         self, message: Published, publish: Callable[[str | None], Awaitable[None]]
     ) -> Awaitable[None]:
         """Publish a message, passing the `traceparent` of its span."""
-        return publish(None) if self.whole is None else self._publishing(message, publish)
+        return publish(None) if self.root is None else self._publishing(message, publish)
 
     async def _publishing(self, message: Published, publish: Callable[[str | None], Awaitable[None]]) -> None:
         slot = message.slot
         kind = type(message), slot.tick, slot.round if isinstance(slot, Slot) else Round(0)
-        known = self._asked.get(kind)
-        span = None if known is not None else self._next(f"publish {type(message).__name__}", slot)
+        known = self._publish_spans.get(kind)
+        span = None if known is not None else self._new_child(f"publish {type(message).__name__}", slot)
         if span is not None:
-            self._asked[kind] = span
-        belongs_to = span or known or self.whole
-        with step(self.tracer, span):
+            self._publish_spans[kind] = span
+        belongs_to = span or known or self.root
+        with report_span(self.tracer, span):
             await publish(None if belongs_to is None else belongs_to.context.traceparent)
 
     def certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run `certify` in a span, and also record a span for the time from the request to quorum."""
-        return certify() if self.whole is None else self._certifying(slot, certify)
+        return certify() if self.root is None else self._certifying(slot, certify)
 
     async def _certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
-        request_span = self._asked.get((PhaseRequest, slot.tick, Round(0)))
-        reached = None if request_span is None else self._next("reach threshold", slot)
+        request_span = self._publish_spans.get((PhaseRequest, slot.tick, Round(0)))
+        reached = None if request_span is None else self._new_child("reach threshold", slot)
         if request_span is not None and reached is not None:
-            reached.began = request_span.began
-            self.tracer.tell(reached)
-        with step(self.tracer, self._next("certify", slot)):
+            reached.started_at = request_span.started_at
+            self.tracer.export(reached)
+        with report_span(self.tracer, self._new_child("certify", slot)):
             return await certify()
 
     def sending(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Awaitable[Receipt]:
         """Send a transaction in a span that ends when the transaction is mined."""
-        return send(call) if self.whole is None else self._sending(send, call)
+        return send(call) if self.root is None else self._sending(send, call)
 
     async def _sending(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Receipt:
-        span = self._next(f"send {type(call).__name__}")
-        with step(self.tracer, span):
+        span = self._new_child(f"send {type(call).__name__}")
+        with report_span(self.tracer, span):
             receipt = await send(call)
             if span is not None:
                 span.attributes = {**span.attributes, "hourglass.transaction": f"0x{receipt.tx_hash.hex()}"}
             return receipt
 
-    def heard(self, response: Observation | Attestation | Refusal, traceparent: str | None) -> None:
+    def record_response(self, response: Observation | Attestation | Refusal, traceparent: str | None) -> None:
         """Record a response's arrival under the agent's span. Responses without a valid `traceparent` are skipped."""
-        if self.whole is None:
+        if self.root is None:
             return
-        parent = SpanContext.of_peer(traceparent, response.slot.execution_id)
-        span = None if parent is None else self._next(f"hear {type(response).__name__}", response.slot)
+        parent = SpanContext.from_traceparent(traceparent, response.slot.execution_id)
+        span = None if parent is None else self._new_child(f"hear {type(response).__name__}", response.slot)
         if span is not None:
-            span.parent, span.ended = parent, span.began
+            span.parent, span.ended = parent, span.started_at
             span.attributes = {**span.attributes, "hourglass.operator": str(response.operator)}
             span.reason = reason_by_code(response.reason_code) if isinstance(response, Refusal) else None
-            self.tracer.tell(span)
+            self.tracer.export(span)
 
-    def _next(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:
+    def _new_child(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:
         """Create a child span, or return None if tracing is off or `MAX_STEPS` is reached."""
-        if self.whole is None or self._steps >= MAX_STEPS:
+        if self.root is None or self._steps >= MAX_STEPS:
             return None
         self._steps += 1
-        span = self.whole.child(name)
+        span = self.root.child(name)
         if slot is not None:
-            span.attributes = about(slot)
+            span.attributes = slot_attributes(slot)
         return span

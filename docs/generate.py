@@ -49,7 +49,7 @@ PAGES = {
     "../deploy/helm/hourglass/Chart.yaml": version.helm_chart,
     "operators/kubernetes.md": version.kubernetes_guide,
     **{f"reference/schemas/{kind.value}.json": configuration.schema(kind) for kind in SettingsKind},
-    **{f"reference/schemas/{node}-status.json": status.schema(node) for node in status.ANSWERS},
+    **{f"reference/schemas/{node}-status.json": status.schema(node) for node in status.RESPONSE_TYPES},
     **{f"../deploy/nats/{name}": write for name, write in servers.pages().items()},
 }
 

@@ -1238,9 +1238,11 @@ class Reason(Enum):
     # fmt: on
 
 
-NO_NEWS = frozenset({Reason.STILL_WORKING, Reason.TICK_MISSED, Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
+UNINFORMATIVE_REASONS = frozenset(
+    {Reason.STILL_WORKING, Reason.TICK_MISSED, Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED}
+)
 """Reasons that only say that an operator is retrying or too late. They do not explain an earlier failure."""
-HOLDS_UP_NODE = frozenset(
+NODE_BLOCKING_REASONS = frozenset(
     {
         Reason.AGGREGATOR_UNLISTED,
         Reason.BUS_CERTIFICATE_EXPIRED,
@@ -1265,9 +1267,9 @@ HOLDS_UP_NODE = frozenset(
     }
 )
 """Reasons that block all of a node's work. They are logged as warnings or errors, and not repeated for each phase."""
-UNANSWERED = frozenset({Reason.CHAIN_UNREACHABLE, Reason.RATE_LIMITED})
+RETRYABLE_RPC_REASONS = frozenset({Reason.CHAIN_UNREACHABLE, Reason.RATE_LIMITED})
 """Reasons for which an RPC request may succeed on another endpoint or on a retry."""
-CODE_FAILED = frozenset(
+HANDLER_FAILURE_REASONS = frozenset(
     {
         Reason.HANDLER_FAILED,
         Reason.HANDLER_WRONG_TYPE,
@@ -1281,19 +1283,21 @@ CODE_FAILED = frozenset(
 """Failures of the workflow's own code, which are expected to recur with the same inputs."""
 
 
-UNABLE_AHEAD = frozenset({Reason.NOT_AHEAD, Reason.TABLE_UNAVAILABLE, Reason.UNKNOWN_EXECUTION})
+CANNOT_SPECULATE_REASONS = frozenset({Reason.NOT_AHEAD, Reason.TABLE_UNAVAILABLE, Reason.UNKNOWN_EXECUTION})
 """Reasons with which operators refuse to sign a phase speculatively. Agents of earlier releases look the phase up
 on-chain, where it has no operator table or attempt yet.
 """
 
 
-def says_more(later: Reason | None, earlier: Reason | None) -> bool:
+def is_more_informative(later: Reason | None, earlier: Reason | None) -> bool:
     """Return True if an operator's later failure reason should replace its earlier one. None is an unknown reason.
 
     A failure of the workflow's code is replaced only by another such failure, because other reasons (a busy process, an
     unreachable endpoint) just mean that the retry did not reach the code.
     """
-    return later in CODE_FAILED or (later not in NO_NEWS and earlier not in CODE_FAILED)
+    return later in HANDLER_FAILURE_REASONS or (
+        later not in UNINFORMATIVE_REASONS and earlier not in HANDLER_FAILURE_REASONS
+    )
 
 
 def reason_by_code(code: str) -> Reason | None:

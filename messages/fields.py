@@ -37,7 +37,7 @@ MAX_OPERATORS = 1_024
 MAX_DETAIL_CHARACTERS = 256
 """The maximum length of a refusal's detail. Longer explanations belong in the operator's own log."""
 MAX_CODE_CHARACTERS = 64
-MAX_AHEAD = 16
+MAX_SPECULATIVE_CERTIFICATES = 16
 """The maximum number of unmined certificates in a speculative request, which is what one transaction can submit."""
 MAX_CERTIFICATE_BYTES = 131_072
 """The maximum certificate size, which is the size limit of a transaction."""
@@ -47,7 +47,7 @@ MSGPACK_UINT = 2**64 - 1
 ECDSA_SIGNATURE_BYTES = 65
 BLS_SIGNATURE_BYTES = 64
 TASK_SLOT_FIELDS, REPORT_SLOT_FIELDS = 3, 4
-MAX_REMEMBERED = 4_096
+DECODE_CACHE_SIZE = 4_096
 """Size of each decode cache for slots, operator sets and addresses. It exceeds a busy node's working set."""
 
 
@@ -83,7 +83,7 @@ def _bytes(minimum: int, most: int) -> Mapping[str, Any]:
     return {"type": "string", "format": "binary", "minLength": minimum, "maxLength": most}
 
 
-def exactly(length: int) -> Shape:
+def fixed_bytes(length: int) -> Shape:
     """Return a codec for bytes of a fixed length."""
 
     def unpack(value: object) -> bytes:
@@ -94,7 +94,7 @@ def exactly(length: int) -> Shape:
     return Shape(unpack, unpack, _bytes(length, length))
 
 
-def one_of(*lengths: int) -> Shape:
+def bytes_of_lengths(*lengths: int) -> Shape:
     """Return a codec for bytes with one of the given lengths."""
 
     def unpack(value: object) -> bytes:
@@ -105,7 +105,7 @@ def one_of(*lengths: int) -> Shape:
     return Shape(unpack, unpack, {"oneOf": [_bytes(length, length) for length in lengths]})
 
 
-def up_to(length: int) -> Shape:
+def bounded_bytes(length: int) -> Shape:
     """Return a codec for bytes with a maximum length."""
 
     def unpack(value: object) -> bytes:
@@ -131,7 +131,7 @@ def text(length: int) -> Shape:
     return Shape(unpack, unpack, {"type": "string", "maxLength": length})
 
 
-def listed(shape: Shape, most: int) -> Shape:
+def list_of(shape: Shape, most: int) -> Shape:
     """Return a codec for lists with a maximum length."""
 
     def pack(values: tuple[Any, ...]) -> object:
@@ -169,12 +169,12 @@ def row(make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fiel
     )
 
 
-def repeated(shape: Shape) -> Shape:
+def cached(shape: Shape) -> Shape:
     """Add a decode cache to a record codec, for values that recur in many messages, such as a phase's slot.
 
     The cache is typed, because 1 compares equal to True and 1.0, which must be rejected.
     """
-    read = lru_cache(MAX_REMEMBERED, typed=True)(lambda *parts: shape.unpack([*parts]))
+    read = lru_cache(DECODE_CACHE_SIZE, typed=True)(lambda *parts: shape.unpack([*parts]))
 
     def unpack(value: object) -> Any:
         try:
@@ -185,9 +185,9 @@ def repeated(shape: Shape) -> Shape:
     return replace(shape, unpack=unpack)
 
 
-def repeated_pair(shape: Shape) -> Shape:
-    """Add a decode cache, like `repeated`, to a record that consists of a list and one scalar."""
-    read = lru_cache(MAX_REMEMBERED, typed=True)(lambda last, *first: shape.unpack([[*first], last]))
+def cached_pair(shape: Shape) -> Shape:
+    """Add a decode cache, like `cached`, to a record that consists of a list and one scalar."""
+    read = lru_cache(DECODE_CACHE_SIZE, typed=True)(lambda last, *first: shape.unpack([[*first], last]))
 
     def unpack(value: Any) -> Any:
         try:
@@ -210,20 +210,20 @@ def optional(shape: Shape) -> Shape:
 
 
 UINT32_FIELD = integer(UINT32)
-WORD = exactly(WORD_BYTES)
-_ADDRESS = exactly(ADDRESS_BYTES)
-_address = lru_cache(MAX_REMEMBERED)(Address)
+WORD = fixed_bytes(WORD_BYTES)
+_ADDRESS = fixed_bytes(ADDRESS_BYTES)
+_address = lru_cache(DECODE_CACHE_SIZE)(Address)
 ADDRESS = Shape(bytes, lambda value: _address(_ADDRESS.unpack(value)), _ADDRESS.schema)
-PAYLOAD = up_to(ContractKind.TASK.max_payload_bytes)
+PAYLOAD = bounded_bytes(ContractKind.TASK.max_payload_bytes)
 """Uses the task limit, which is the larger one. A phase's limit is enforced by matching the on-chain inputs hash."""
-RESULT = up_to(MAX_RESULT_BYTES)
-ATTESTED = up_to(ContractKind.TASK.max_result_bytes)
-OBSERVED = up_to(MAX_OBSERVATION_BYTES)
-ECDSA_SIGNATURE = exactly(ECDSA_SIGNATURE_BYTES)
-SIGNATURE = one_of(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
+RESULT = bounded_bytes(MAX_RESULT_BYTES)
+ATTESTED = bounded_bytes(ContractKind.TASK.max_result_bytes)
+OBSERVED = bounded_bytes(MAX_OBSERVATION_BYTES)
+ECDSA_SIGNATURE = fixed_bytes(ECDSA_SIGNATURE_BYTES)
+SIGNATURE = bytes_of_lengths(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
 """A BLS or ECDSA signature by an operator set key. The operator table determines the curve."""
-OPERATOR_SET = repeated(row(OperatorSetId, tuple, avs=ADDRESS, number=UINT32_FIELD))
-PHASE_SLOT = repeated(
+OPERATOR_SET = cached(row(OperatorSetId, tuple, avs=ADDRESS, number=UINT32_FIELD))
+PHASE_SLOT = cached(
     row(
         lambda chain, machine, execution, phase, attempt, tick: ObservationSlot(
             ChainId(chain), machine, ExecutionId(execution), PhaseIndex(phase), Attempt(attempt), Tick(tick)
@@ -237,7 +237,7 @@ PHASE_SLOT = repeated(
         tick=UINT32_FIELD,
     )
 )
-TASK_SLOT = repeated(
+TASK_SLOT = cached(
     row(
         task_slot,
         attrgetter("chain_id", "state_machine", "execution_id"),
@@ -246,7 +246,7 @@ TASK_SLOT = repeated(
         task_hash=WORD,
     )
 )
-REPORT_SLOT = repeated(
+REPORT_SLOT = cached(
     row(
         report_slot,
         attrgetter("chain_id", "state_machine", "execution_id", "attempt"),
@@ -270,7 +270,7 @@ OBSERVATION_SLOT = Shape(
     {"oneOf": [PHASE_SLOT, TASK_SLOT, REPORT_SLOT]},
 )
 """A slot has six fields on the wire for a phase, three for a task and four for a report. Omitted fields are 0."""
-SLOT = repeated_pair(
+SLOT = cached_pair(
     row(
         lambda observed, round: observed.in_round(Round(round)),
         lambda slot: (slot, slot.round),  # a Slot has all fields of its observation slot
@@ -285,7 +285,7 @@ SIGNED_OBSERVATION = row(
     value=OBSERVED,
     signature=ECDSA_SIGNATURE,
 )
-DEPENDENCY_RESULTS = listed(
+DEPENDENCY_RESULTS = list_of(
     row(
         lambda index, result: (PhaseIndex(index), result),
         lambda pair: pair,
@@ -295,7 +295,7 @@ DEPENDENCY_RESULTS = listed(
     MAX_PHASES,
 )
 PHASE_CERTIFICATES = optional(
-    listed(
+    list_of(
         row(
             lambda index, round, result, certificate: PhaseCertificate(
                 PhaseIndex(index), Round(round), result, certificate
@@ -304,12 +304,12 @@ PHASE_CERTIFICATES = optional(
             phase_index=UINT32_FIELD,
             round=UINT32_FIELD,
             result=RESULT,
-            certificate=up_to(MAX_CERTIFICATE_BYTES),
+            certificate=bounded_bytes(MAX_CERTIFICATE_BYTES),
         ),
-        MAX_AHEAD,
+        MAX_SPECULATIVE_CERTIFICATES,
     )
 )
-TRIGGER_DATA = optional(up_to(MAX_TRIGGER_DATA_BYTES))
+TRIGGER_DATA = optional(bounded_bytes(MAX_TRIGGER_DATA_BYTES))
 CERTIFIED_TICK = row(
     lambda tick, round, value, signers, signature: CertifiedTick(
         Tick(tick), Round(round), value, signers, signature
@@ -318,6 +318,6 @@ CERTIFIED_TICK = row(
     tick=integer(MAX_STREAM_TICKS),
     round=UINT32_FIELD,
     value=OBSERVED,
-    signers=up_to(MAX_OPERATORS // 8),
-    signature=up_to(MAX_OPERATORS * ECDSA_SIGNATURE_BYTES),
+    signers=bounded_bytes(MAX_OPERATORS // 8),
+    signature=bounded_bytes(MAX_OPERATORS * ECDSA_SIGNATURE_BYTES),
 )

@@ -51,13 +51,13 @@ VERB_OF = {
     Attestation: "attest",
     Refusal: "refuse",
 }
-ANSWERS = (Observation, Attestation, Refusal)
+RESPONSE_TYPES = (Observation, Attestation, Refusal)
 TASK_VERB = "task"
 REQUEST_VERBS = ("phase", TASK_VERB, "propose", "tick", "series")
 RESPONSE_VERBS = ("observe", "attest", "refuse")
-MAX_TOKENS = 1_024
+TOKEN_CACHE_SIZE = 1_024
 """Size of the cache of operator set subject tokens."""
-MAX_SHOWN = 200
+MAX_LOGGED_SUBJECT_LENGTH = 200
 """The maximum number of subject characters in an error message. Valid subjects are shorter."""
 
 
@@ -101,12 +101,12 @@ class Subject(NamedTuple):
                 operator_address,
             )
         except ValueError as error:
-            truncated = subject[:MAX_SHOWN]
+            truncated = subject[:MAX_LOGGED_SUBJECT_LENGTH]
             raise DecodeError(
                 Reason.SUBJECT_MISMATCH, f"The subject {truncated!r} does not match any message type."
             ) from error
         if str(parsed) != subject:
-            truncated = subject[:MAX_SHOWN]
+            truncated = subject[:MAX_LOGGED_SUBJECT_LENGTH]
             raise DecodeError(Reason.SUBJECT_MISMATCH, f"The subject {truncated!r} is not in canonical form.")
         return parsed
 
@@ -116,7 +116,7 @@ def subject_of(message: Message) -> Subject:
     slot, verb = message.slot, VERB_OF[type(message)]
     if slot.kind is ContractKind.TASK and isinstance(message, PhaseRequest):
         verb = TASK_VERB
-    operator = message.operator if isinstance(message, ANSWERS) else None
+    operator = message.operator if isinstance(message, RESPONSE_TYPES) else None
     return Subject(verb, message.operator_set, slot.execution_id, slot.phase_index, operator)
 
 
@@ -127,7 +127,7 @@ def check_subject(message: Message, subject: str) -> None:
         raise DecodeError(Reason.SUBJECT_MISMATCH, f"The message arrived on {subject}.")
 
 
-@lru_cache(MAX_TOKENS)
+@lru_cache(TOKEN_CACHE_SIZE)
 def set_token(operator_set: OperatorSetId) -> str:
     """Format an operator set as a single subject token."""
     return f"{operator_set.avs.hex()}-{operator_set.number}"
@@ -136,9 +136,9 @@ def set_token(operator_set: OperatorSetId) -> str:
 MAX_AGE_S = 24 * 3_600
 """Stream retention. A day is enough, because the bus is not a source of truth and older data is requested again."""
 MAX_STREAM_BYTES = 1024 * 1024 * 1024
-MAX_ANSWERS = 100_000
+MAX_RESPONSES = 100_000
 """The maximum number of stored responses. Each adds microseconds to a new subscription and up to 1.3 kB of overhead."""
-MAX_ANSWERS_PER_SUBJECT = 1_024
+MAX_RESPONSES_PER_SUBJECT = 1_024
 """Stored responses per operator, phase and verb: six for each of 168 ticks. Beyond this limit the operator's oldest
 responses are dropped, which bounds how long a flood can delay other operators.
 """
@@ -156,8 +156,8 @@ RESPONSES = StreamSpec(
     MAX_AGE_S,
     MAX_STREAM_BYTES,
     MAX_MESSAGE_BYTES,
-    MAX_ANSWERS,
-    MAX_ANSWERS_PER_SUBJECT,
+    MAX_RESPONSES,
+    MAX_RESPONSES_PER_SUBJECT,
     in_memory=True,
 )
 """The stream of agents' responses. Nodes of earlier releases share it, and refuse to start if its subjects, maximum age
@@ -181,7 +181,7 @@ def responses_filter() -> tuple[str, ...]:
     return (">",)
 
 
-def answers_of(operators: Iterable[str]) -> tuple[str, ...]:
+def operator_response_filters(operators: Iterable[str]) -> tuple[str, ...]:
     """Return subject filters for all responses of these operators, given as hexadecimal subject tokens."""
     return tuple(f"*.*.*.*.{operator}" for operator in sorted(operators))
 
@@ -196,27 +196,27 @@ def aggregator_consumer(aggregator: Address) -> str:
     return f"aggregator-{aggregator.hex()}"
 
 
-SERVES = "hourglass.serves"
+SERVES_METADATA_KEY = "hourglass.serves"
 """The consumer metadata key under which an agent lists the workflow definitions that it can execute.
 
 It is used only to warn authors before they execute a workflow that no operator serves. Agents of earlier releases do
 not set it.
 """
-ANYTHING = "*"
+ANY_DEFINITION = "*"
 """The wildcard definition, used by agents with a gRPC performer, which accepts every workflow."""
 
 
-def serving_notes(definitions: Iterable[bytes], takes_anything: bool = False) -> dict[str, str]:
+def serving_metadata(definitions: Iterable[bytes], takes_anything: bool = False) -> dict[str, str]:
     """Return the consumer metadata that advertises an agent's definition hashes. It is empty if there are none."""
     entries = [
         *sorted(definition.hex() for definition in definitions),
-        *([ANYTHING] if takes_anything else []),
+        *([ANY_DEFINITION] if takes_anything else []),
     ]
-    return {SERVES: ",".join(entries)} if entries else {}
+    return {SERVES_METADATA_KEY: ",".join(entries)} if entries else {}
 
 
 def serves(notes: Mapping[str, str], definition: bytes) -> bool | None:
     """Return whether the agent with this metadata serves the definition, or None if it advertises nothing."""
-    if SERVES not in notes:
+    if SERVES_METADATA_KEY not in notes:
         return None
-    return bool({definition.hex(), ANYTHING} & set(notes[SERVES].split(",")))
+    return bool({definition.hex(), ANY_DEFINITION} & set(notes[SERVES_METADATA_KEY].split(",")))

@@ -39,7 +39,7 @@ from messages.fields import (
     WORD,
     Shape,
     integer,
-    listed,
+    list_of,
     malformed,
     optional,
     text,
@@ -58,7 +58,7 @@ from messages.types import (
 VERSION = 1
 MAX_MESSAGE_BYTES = 1_048_576
 """The default NATS payload limit. Most messages are under 1 kB; a proposal of 1,024 small observations is 130 kB."""
-MAX_ANSWER_BYTES = MAX_TASK_BYTES + 4_096
+MAX_RESPONSE_BYTES = MAX_TASK_BYTES + 4_096
 """The size of an agent's largest response: a task's result plus the other fields."""
 MAX_NESTED_LENGTH = 2_048
 """The maximum length of any list or map in a message."""
@@ -76,7 +76,7 @@ Message = (
     | Refusal
 )
 
-TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
+MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
     "phase_request": (
         PhaseRequest,
         {
@@ -87,7 +87,7 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "payload": PAYLOAD,
             "dependency_results": DEPENDENCY_RESULTS,
             "trigger_data": TRIGGER_DATA,
-            "wanted": listed(ADDRESS, MAX_OPERATORS),
+            "wanted": list_of(ADDRESS, MAX_OPERATORS),
             "aggregator": ADDRESS,
             "certified": PHASE_CERTIFICATES,
             "round": optional(UINT32_FIELD),
@@ -103,7 +103,7 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "phase_index": UINT32_FIELD,
             "number": integer(MSGPACK_UINT),
             "result": RESULT,
-            "wanted": listed(ADDRESS, MAX_OPERATORS),
+            "wanted": list_of(ADDRESS, MAX_OPERATORS),
             "aggregator": ADDRESS,
         },
     ),
@@ -113,7 +113,7 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "slot": SLOT,
             "operator_set": OPERATOR_SET,
             "inputs_hash": WORD,
-            "observations": listed(SIGNED_OBSERVATION, MAX_OPERATORS),
+            "observations": list_of(SIGNED_OBSERVATION, MAX_OPERATORS),
             "aggregator": ADDRESS,
             "signature": ECDSA_SIGNATURE,
             "certified": PHASE_CERTIFICATES,
@@ -135,7 +135,7 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "operator_set": OPERATOR_SET,
             "inputs_hash": WORD,
             "ticks": integer(MAX_STREAM_TICKS),
-            "certified": listed(CERTIFIED_TICK, MAX_TICKS),
+            "certified": list_of(CERTIFIED_TICK, MAX_TICKS),
             "aggregator": ADDRESS,
             "signature": ECDSA_SIGNATURE,
         },
@@ -174,16 +174,16 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
 }
 """The class and field codecs of each message type. Field names on the wire match the dataclass fields."""
 
-KINDS: Mapping[type[Any], str] = {message: kind for kind, (message, _) in TABLES.items()}
+KINDS: Mapping[type[Any], str] = {message: kind for kind, (message, _) in MESSAGE_CODECS.items()}
 _packer = msgpack.Packer(use_bin_type=True)
 """A shared packer, because creating one takes longer than packing a message."""
 PACKS = {
     kind: tuple((name, field.pack, field.optional) for name, field in fields.items())
-    for kind, (_, fields) in TABLES.items()
+    for kind, (_, fields) in MESSAGE_CODECS.items()
 }
 UNPACKS = {
     kind: tuple((name, field.unpack) for name, field in fields.items())
-    for kind, (_, fields) in TABLES.items()
+    for kind, (_, fields) in MESSAGE_CODECS.items()
 }
 
 
@@ -214,9 +214,9 @@ def decode(data: bytes) -> Message:
         )
     if not isinstance(kind, str) or not isinstance(body, dict):
         raise malformed("The envelope has no kind or no body.")
-    if kind not in TABLES:
+    if kind not in MESSAGE_CODECS:
         raise DecodeError(Reason.UNKNOWN_MESSAGE, f"The message type is {kind[:MAX_CODE_CHARACTERS]!r}.")
-    message_class, fields = TABLES[kind]
+    message_class, fields = MESSAGE_CODECS[kind]
     if not fields.keys() <= body.keys():
         missing = [name for name, field in fields.items() if name not in body and not field.optional]
         if missing:

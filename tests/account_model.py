@@ -20,7 +20,7 @@ from hourglass.chain.calls import (
     SigningAccount,
 )
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import worst_cost
+from hourglass.chain.transactions.pricing import max_cost_wei
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
@@ -86,7 +86,7 @@ class AccountModel:
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         await self._request()
         own = None if call == CallContract(account.address, b"") else call
-        self._judge(own, plan)
+        self._authorize(own, plan)
         tx_hash = TxHash(keccak(repr((call, plan)).encode()))
         if plan.nonce < self.mined:
             if tx_hash in (sent.tx_hash for block in self.blocks for sent, _ in block):
@@ -190,10 +190,10 @@ class AccountModel:
             for sent in self.pool.values()
         )
 
-    def _judge(self, call: Call | None, plan: TransactionPlan) -> None:
+    def _authorize(self, call: Call | None, plan: TransactionPlan) -> None:
         assert plan.max_fee_per_gas_wei <= self.cap_wei, "above the cap"
         assert plan.max_priority_fee_per_gas_wei <= plan.max_fee_per_gas_wei
-        assert worst_cost(plan) <= self.cap_wei * GAS * 2
+        assert max_cost_wei(plan) <= self.cap_wei * GAS * 2
         if isinstance(call, ExecuteWorkflow | CheckPhaseTimeout):
             alive = {nonce for one, nonce in self.offered if one == call and nonce >= self.mined}
             assert alive <= {plan.nonce}, "it may still be mined with another nonce"

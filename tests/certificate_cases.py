@@ -15,7 +15,7 @@ from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, SUBGROUP_ORDER, G1Po
 from hourglass.bls.signatures import PublicKey, SecretKey, default_backend
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.operator_table import Operator, OperatorTable
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -109,7 +109,7 @@ class Case:
         return certify(self.table, self.message_hash, made, BACKEND)
 
     @property
-    def absent(self) -> int:
+    def non_signer_indices(self) -> int:
         """How many did not sign."""
         return len(self.table.operators) - len(self.signers)
 
@@ -158,4 +158,6 @@ def verifier_accepts(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> bool:
     """`verifyCertificateProportion`'s own rule, which floors: signed ≥ ⌊total · bps / 10,000⌋ per column."""
-    return all(have >= whole * threshold // FULL for have, whole in zip(signed, total, strict=True))
+    return all(
+        have >= whole * threshold // FULL_BASIS_POINTS for have, whole in zip(signed, total, strict=True)
+    )

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from effort import PATIENCE
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 PATIENCE_S = 60.0 * PATIENCE
 READY = "hourglass doctor --config"
@@ -55,13 +55,13 @@ class Shell:
         """Run a command here."""
         return run(*arguments, cwd=self.folder)
 
-    def ask(self, *arguments: str, code: int = 0) -> Any:
+    def request(self, *arguments: str, code: int = 0) -> Any:
         """What a command answers in JSON."""
         finished = self.run(*arguments, "-o", "json")
         assert finished.returncode == code, finished.stdout + finished.stderr
         return json.loads(finished.stdout)
 
-    def refused(self, *arguments: str) -> str:
+    def translate_error(self, *arguments: str) -> str:
         """Why a command would not do it."""
         return refusal(self.run(*arguments))
 
@@ -91,7 +91,7 @@ def local_network(folder: Path, *specs: str, operators: int = 5, chains: int = 1
         stderr=subprocess.STDOUT,
         text=True,
         env={**os.environ, "COLUMNS": "240"},
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     )
     try:
         yield Shell(folder, _until_ready(process))

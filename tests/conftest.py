@@ -9,12 +9,12 @@ from effort import PATIENCE
 from hypothesis import HealthCheck, settings
 from shared_chain import SharedChain
 
-from hourglass.chain.endpoints.recursion_limit import recursion_limit_kept
+from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.secrets.known import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
 
-with recursion_limit_kept():
+with preserve_recursion_limit():
     import py_ecc as py_ecc
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

@@ -11,7 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER
+from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER_INTERFACE_ID
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
 
 GAS_LIMIT = 300_000
@@ -20,7 +20,7 @@ BURNER = bytes.fromhex("60003560e01c6301ffc9a714601057fe5b60043560e01c63ffffffff
 """Says that it takes results (ERC-165), and uses up all gas that it gets for one."""
 RECEIVER = bytes.fromhex(
     "5f3560e01c6301ffc9a714600f57005b60043560e01c8063ffffffff141590631a2b3c4d1415165f5260205ff3".replace(
-        "1a2b3c4d", RESULT_CONSUMER.hex()
+        "1a2b3c4d", RESULT_CONSUMER_INTERFACE_ID.hex()
     )
 )
 """Written for Chainlink's CRE: says so (ERC-165), is no IResultConsumer, and takes everything."""

@@ -6,9 +6,9 @@ from typing import Any
 
 import samples
 
-from agent.checks import AggregatorMessage, Evidence, Identity, Objection
-from agent.condition import Met
-from agent.duty import Answer, Duty
+from agent.checks import AggregatorMessage, ChainSnapshot, Identity, Rejection
+from agent.condition import ConditionMet
+from agent.duty import Duty, Response
 from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.digests import SignedObservation
@@ -27,15 +27,15 @@ class Answering:
     """One message on its way through a duty."""
 
     def __init__(self, work: Coroutine[Any, Any, None]) -> None:
-        self._work = work
+        self._execute = work
         self.step: Step | None = None
         """The step that it waits for; None: it is answered."""
-        self.ends(None)
+        self.exit_code_fds(None)
 
-    def ends(self, outcome: object) -> None:
+    def exit_code_fds(self, outcome: object) -> None:
         """What came of the step that it waited for."""
         try:
-            self.step = self._work.send(outcome)
+            self.step = self._execute.send(outcome)
         except StopIteration:
             self.step = None
 
@@ -50,7 +50,7 @@ class Operator:
 
     def __init__(
         self,
-        found: Evidence | Objection | object = WAITS,
+        found: ChainSnapshot | Rejection | object = WAITS,
         me: Identity = ME,
         slot: ObservationSlot = samples.OBSERVATION_SLOT,
         **outcomes: object,
@@ -64,12 +64,12 @@ class Operator:
         """The delays after which it wanted to begin a tick."""
         self.steps: list[Step] = []
         """All that it did, except to publish and to report."""
-        self.published: list[Answer] = []
-        self.reported: list[Objection] = []
+        self.published: list[Response] = []
+        self.reported: list[Rejection] = []
         self.outcomes = {
             "recall": SignedBefore(None, ()),
             "look": found,
-            "judge": Met(),
+            "judge": ConditionMet(),
             "work": b"result",
             "reduce": (8).to_bytes(32, "big"),
             "verify": True,
@@ -85,13 +85,13 @@ class Operator:
         self.completed = None
         """What a later phase was built on."""
 
-    def hears(self, message: AggregatorMessage) -> Answering:
+    def can_receive(self, message: AggregatorMessage) -> Answering:
         """Let an aggregator send it a message."""
-        return Answering(self.duty.answer(message))
+        return Answering(self.duty.handle(message))
 
-    def looks(self, request: Any) -> Answering:
+    def rechecks(self, request: Any) -> Answering:
         """Let the time come at which it looks at its condition again."""
-        return Answering(self.duty.look_again(request))
+        return Answering(self.duty.poll_condition(request))
 
     def did(self, name: str) -> list[Step]:
         """All steps of this name."""
@@ -112,31 +112,31 @@ class Operator:
         """The codes that aggregators were told."""
         return [one.reason_code for one in self.published if isinstance(one, Refusal)]
 
-    async def publish(self, answer: Answer) -> None:
+    async def publish(self, answer: Response) -> None:
         self.published.append(answer)
 
     async def check_cause(self, origin):
         self.origins.append(origin)
         return self.cause
 
-    def begin_tick_later(self, request, after_s) -> None:
+    def schedule_tick(self, request, after_s) -> None:
         self.waits_s.append(after_s)
 
-    def build_on(self, execution, completed) -> None:
+    def record_speculation_base(self, execution, completed) -> None:
         self.built += completed
 
-    def built_on(self, slot):
+    def speculation_base(self, slot):
         return self.completed
 
-    def count_on(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
         assert series == self.duty.slot
         self.counted = count
 
-    def report(self, slot: ObservationSlot, objection: Objection) -> None:
+    def log_rejection(self, slot: ObservationSlot, objection: Rejection) -> None:
         assert slot == self.duty.slot
         self.reported.append(objection)
 
-    def look_again_later(self, *_: object) -> bool:
+    def schedule_condition_poll(self, *_: object) -> bool:
         return self.looks_again
 
     def __getattr__(self, name: str) -> Any:
@@ -150,8 +150,8 @@ class Operator:
         return step
 
     def _observation(self, unsigned: UnsignedObservation) -> Observation:
-        signed = SignedObservation(self.duty.me.operator, unsigned.value, b"signature")
+        signed = SignedObservation(self.duty.identity.operator, unsigned.value, b"signature")
         return Observation(unsigned.slot, unsigned.operator_set, unsigned.inputs_hash, signed)
 
     def _attestation(self, unsigned: UnsignedAttestation) -> Attestation:
-        return unsigned.signed(self.duty.me.operator, b"signature")
+        return unsigned.signed(self.duty.identity.operator, b"signature")

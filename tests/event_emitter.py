@@ -16,7 +16,7 @@ async def deploy_emitter(play: LocalNetworkDriver, event: str) -> Address:
     )
     runtime = begins + keccak(event.encode()) + again
     creation = bytes([0x60, len(runtime), 0x80, 0x60, 9, 0x5F, 0x39, 0x5F, 0xF3]) + runtime
-    script = await DeploymentScript.by(play.network.anvil, play.admin)
+    script = await DeploymentScript.for_account(play.network.anvil, play.admin)
     emitter = script.create("a contract that logs", creation, 1_000_000)
     await script.run()
     return emitter

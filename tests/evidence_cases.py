@@ -22,7 +22,7 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 TASK_SLOT = task_slot(samples.CHAIN_ID, samples.MACHINE, b"\x7a" * 32).in_round(Round(0))
 ECDSA_TABLE = ecdsa_table_of(5, [(StakeWeight(1),)], b"\xd0" * 32)
@@ -54,7 +54,7 @@ def equivocation(
 
 
 def across_rounds(
-    rounds: tuple[int, int] = (0, FIRST_ROUND_AHEAD),
+    rounds: tuple[int, int] = (0, FIRST_SPECULATIVE_ROUND),
     tick: int = 0,
     results: tuple[bytes, bytes] = (b"one", b"other"),
     table: AnyTable = samples.TABLE,

@@ -69,4 +69,4 @@ async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address
 
 async def set_schedule(vault: FeeVault, admin: SigningAccount, schedule: FeeSchedule) -> None:
     """Charge so from now on."""
-    await TransactionSender(vault.chain, admin).send(vault.charging(schedule))
+    await TransactionSender(vault.chain, admin).send(vault.set_schedule_call(schedule))

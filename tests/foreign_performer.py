@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 SERVER = Path(__file__).parent / "e2e" / "performers" / "foreign_performer.py"
 
@@ -27,7 +27,7 @@ def foreign_performer(
         stdout=subprocess.PIPE,
         text=True,
         env={**os.environ, **environment},
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     )
     try:
         assert process.stdout is not None

@@ -12,7 +12,7 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.testing.deployment import SetName
+from hourglass.testing.deployment import OperatorSetRef
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.testing.node_processes import NodeProcess
 from messages.subjects import RESPONSES
@@ -77,8 +77,8 @@ class Start(Protocol):
         environments: Sequence[Mapping[str, str]] | None = None,
         aggregators: int = 1,
         pace: Mapping[str, float] | None = None,
-        operator_sets: Sequence[SetName] = (1,),
-        weights: Sequence[Mapping[SetName, int]] | None = None,
+        operator_sets: Sequence[OperatorSetRef] = (1,),
+        weights: Sequence[Mapping[OperatorSetRef, int]] | None = None,
         secured: bool = False,
         collector: str | None = None,
         block_s: int | None = None,

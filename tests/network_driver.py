@@ -15,7 +15,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.results import result_of
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.executions.status import ask_aggregators
+from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -85,7 +85,7 @@ class NetworkDriver:
 
     async def known(self, execution_id: ExecutionId, index: int) -> dict[str, Any]:
         """A phase as an aggregator knows it; empty if it does not."""
-        phases = await asyncio.to_thread(ask_aggregators, self.config, execution_id)
+        phases = await asyncio.to_thread(fetch_phase_reports, self.config, execution_id)
         return next((phase for phase in phases if phase["phase"] == index), {})
 
     async def reasons(self, execution_id: ExecutionId, index: int) -> dict[str, str]:

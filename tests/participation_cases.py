@@ -15,7 +15,7 @@ from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import Slot
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
-from hourglass.records.participation_record import bare
+from hourglass.records.participation_record import strip_message
 from hourglass.records.standings import JudgedAttempt, judge
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round
@@ -85,7 +85,7 @@ def judged(one: PhaseAttempt, said: dict[Message, int]) -> JudgedAttempt:
 
 
 def _kept(message: Message) -> Message:
-    kept = bare(message)
+    kept = strip_message(message)
     assert kept is not None
     return kept
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import samples
 
-from agent.performers.port import Work
+from agent.performers.port import PerformerCall
 from hourglass.certificate.slots import ContractKind
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
@@ -13,9 +13,9 @@ from hourglass.workflow.phases import PhaseType
 TASK_HASH = ExecutionId(bytes(range(32)))
 
 
-def task(payload: bytes, **changes: Any) -> Work:
+def task(payload: bytes, **changes: Any) -> PerformerCall:
     """A plain task."""
-    made = Work(
+    made = PerformerCall(
         definition_hash=bytes(32),
         execution_id=TASK_HASH,
         phase_index=PhaseIndex(0),
@@ -34,7 +34,7 @@ def task(payload: bytes, **changes: Any) -> Work:
     return replace(made, **changes)
 
 
-def phase(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Work:
+def phase(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> PerformerCall:
     """A phase's first attempt."""
     made = task(
         b"payload", kind=ContractKind.PHASE, attempt=Attempt(1), phase_type=phase_type, phase_name="work"

@@ -17,7 +17,7 @@ GAS = 12_000_000
 async def put_behind_proxy(chain: DevelopmentChain, deployed: Deployment, version: str) -> Address:
     """Give a state machine that has no executions yet the first implementation of this version; its address."""
     code = json.loads((FIXTURES / f"release-{version}.json").read_text("utf-8"))
-    script = await DeploymentScript.by(chain, deployed.admin)
+    script = await DeploymentScript.for_account(chain, deployed.admin)
 
     def create(name: str, arguments: bytes = b"") -> Address:
         return script.create(name, bytes.fromhex(code[name][2:]) + arguments, GAS)
@@ -34,7 +34,7 @@ async def deploy_released(chain: DevelopmentChain, name: str, *arguments: object
     """Deploy a contract as it was released beside state machine 0.5.0. Its constructor is still the same."""
     current = load_contract(name)
     code = bytes.fromhex(json.loads((FIXTURES / "release-0.5.0.json").read_text("utf-8"))[name][2:])
-    script = await DeploymentScript.by(chain, chain.accounts[0])
+    script = await DeploymentScript.for_account(chain, chain.accounts[0])
     address = script.create(name, code + current.creation(*arguments).removeprefix(current.bytecode), GAS)
     await script.run()
     return address

@@ -23,7 +23,7 @@ def released(fixture: Path = FIRST) -> Contract:
 
 async def deployed_beside(chain: DevelopmentChain, state_machine: Address, fixture: Path = FIRST) -> Address:
     """Deploy it for this state machine."""
-    script = await DeploymentScript.by(chain, chain.accounts[0])
+    script = await DeploymentScript.for_account(chain, chain.accounts[0])
     address = script.create(
         "a released Schedules", released(fixture).creation(str(state_machine)), 12_000_000
     )

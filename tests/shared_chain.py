@@ -11,9 +11,14 @@ from typing import Any
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import STRANGER, ChainUnderTest, chain_with_contracts, registrations
+from hourglass.testing.chain_under_test import (
+    THIRD_PARTY,
+    ChainUnderTest,
+    chain_with_contracts,
+    registrations,
+)
 from hourglass.testing.deployment import Deployment, deploy_local
-from hourglass.testing.development_chain import ANSWER_S, DevelopmentChain
+from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
 
 MOST_BLOCKS = 200
 """Anvil remembers what accounts held at its latest 500 blocks, also those that it has gone back from. A test may mine
@@ -54,8 +59,8 @@ class SharedChain:
     @asynccontextmanager
     async def as_deployed(self) -> AsyncIterator[tuple[DevelopmentChain, Deployment]]:
         """The chain itself."""
-        anvil, deployed = await self._there(self._start())
-        async with open_rpc(anvil.rpc_url, ANSWER_S) as rpc:
+        anvil, deployed = await self._deployed_folder(self._start())
+        async with open_rpc(anvil.rpc_url, RPC_TIMEOUT_S) as rpc:
             chain = DevelopmentChain(anvil.rpc_url, anvil.chain_id, anvil.accounts, rpc)
             snapshot = await chain.request("evm_snapshot")
             first = await _newest(chain)
@@ -66,15 +71,15 @@ class SharedChain:
             finally:
                 self._mined += (await _newest(chain)).number - first.number
                 if self._mined > MOST_BLOCKS or not await _gone_back(chain, snapshot, first):
-                    await self._there(self._end())
+                    await self._deployed_folder(self._end())
 
-    async def _there(self, work: Coroutine[Any, Any, Any]) -> Any:
+    async def _deployed_folder(self, work: Coroutine[Any, Any, Any]) -> Any:
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
     async def _start(self) -> tuple[Anvil, Deployment]:
         if self._running is None:
             anvil = await self._stack.enter_async_context(Anvil.start())
-            self._running = anvil, await deploy_local(anvil, registrations(), [STRANGER.address])
+            self._running = anvil, await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         return self._running
 
     async def _end(self) -> None:

@@ -6,18 +6,18 @@ from types import SimpleNamespace
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.workflow.feed_updates import NO_ANSWER, Answer
+from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
 
 
 @dataclass
 class FeedChain:
     chain_id: int = 1
     has_feed: bool = True
-    latest: Answer = NO_ANSWER
+    latest: TimedPrice = NO_PRICE
     payload: bytes = b""
     gas: int = 215_000
     failure: ChainError | None = None
-    sent: list = field(default_factory=list)
+    traffic: list = field(default_factory=list)
 
     async def head(self):
         return None
@@ -28,7 +28,7 @@ class FeedChain:
             "latestRound": self.latest.time.to_bytes(32, "big"),
             "payloadHash": keccak(self.payload),
         }
-        return answers[load_contract("StreamFeed").called(data)[0]] if self.has_feed else b""
+        return answers[load_contract("StreamFeed").decode_call(data)[0]] if self.has_feed else b""
 
     async def estimate_gas(self, *_):
         return self.gas
@@ -36,5 +36,5 @@ class FeedChain:
     async def send(self, call, *_):
         if self.failure is not None:
             raise self.failure
-        self.sent.append(call)
+        self.traffic.append(call)
         return SimpleNamespace(gas_used=self.gas)

@@ -5,10 +5,10 @@ from typing import Any
 
 import samples
 
-from agent.checks import Evidence, Identity
-from aggregator.attempt.terms import AttemptTerms
+from agent.checks import ChainSnapshot, Identity
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.operator_table import CurveType
-from hourglass.chain.tasks.as_phase import definition_of, slot_of, started_by, view_of
+from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, slot_of, view_of
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskView
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainTime, Round
 from messages.types import PhaseRequest
@@ -29,7 +29,7 @@ CREATED = TaskCreated(
 )
 OBSERVATION_SLOT = slot_of(samples.CHAIN_ID, MAILBOX, CREATED)
 SLOT = OBSERVATION_SLOT.in_round(Round(0))
-STARTED = started_by(CREATED)
+STARTED = as_phase_started(CREATED)
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, MAILBOX)
 
 
@@ -58,10 +58,10 @@ def task(**changes: Any) -> TaskView:
     return replace(made, **changes)
 
 
-def evidence(**changes: Any) -> Evidence:
+def evidence(**changes: Any) -> ChainSnapshot:
     """What an agent finds when it looks."""
     found = task(**changes)
-    return Evidence(view_of(found), samples.TABLE, definition_of(found))
+    return ChainSnapshot(view_of(found), samples.TABLE, definition_of(found))
 
 
 def request(**changes: Any) -> PhaseRequest:
@@ -80,10 +80,10 @@ def request(**changes: Any) -> PhaseRequest:
     return replace(made, **changes)
 
 
-def terms(me: Address) -> AttemptTerms:
+def terms(me: Address) -> AttemptContext:
     """What a session of it opens with."""
     found = task()
-    return AttemptTerms(
+    return AttemptContext(
         me=me,
         slot=OBSERVATION_SLOT,
         started=STARTED,

@@ -50,7 +50,7 @@ class Transported:
     async def deploy(cls, anvil: Anvil, aggregators: Sequence[Address] = ()) -> "Transported":
         """All of it; the admin is anvil's first account."""
         admin = anvil.accounts[0]
-        script = await DeploymentScript.by(anvil, admin)
+        script = await DeploymentScript.for_account(anvil, admin)
         core = script.deploy("LocalCore", str(admin.address))
         verifier = script.deploy("TransportedTables", str(admin.address))
         conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
@@ -65,7 +65,7 @@ class Transported:
 
     async def set_members(self, members: Sequence[Member]) -> None:
         """Who is in the set from now on, in this order, with which keys and stake."""
-        script = await DeploymentScript.by(self.anvil, self.anvil.accounts[0])
+        script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         operators = [str(one.operator) for one in members]
         script.call("LocalCore", self.core, GAS, "setMembers", WHICH, operators)
         for one in members:
@@ -75,13 +75,13 @@ class Transported:
     async def transport(self, staleness_s: int = 0) -> None:
         """Hand the verifier the table as it is now; at least a second after the one before."""
         await self.anvil.increase_time(1)
-        script = await DeploymentScript.by(self.anvil, self.anvil.accounts[0])
+        script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         script.call("TransportedTables", self.verifier, GAS, "transport", WHICH, str(self.core), staleness_s)
         await script.run()
 
     async def disable(self, timestamp: ReferenceTimestamp) -> None:
         """Take no certificate by this table any more."""
-        script = await DeploymentScript.by(self.anvil, self.anvil.accounts[0])
+        script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         script.call("TransportedTables", self.verifier, GAS, "disableRoot", timestamp)
         await script.run()
 

@@ -45,29 +45,31 @@ class Verifier:
     empty: tuple[object, ...]
     """A certificate as its ABI takes it, with nothing in it."""
 
-    async def verify(self, encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
+    async def verify_tick_signatures(
+        self, encoded: bytes, table: AnyTable, stored: Collection[int] = ()
+    ) -> Outcome:
         """`verifyCertificate` of abi.encode(certificate). `stored`: who was proven absent before."""
-        answer = await self._call("verifyCertificate", encoded, table, stored=stored)
+        answer = await self._check_call("verifyCertificate", encoded, table, stored=stored)
         if isinstance(answer, str):
             return answer
-        weights, *_ = self.contract.answer("verifyCertificate", answer)
+        weights, *_ = self.contract.decode_result("verifyCertificate", answer)
         return tuple(weights)
 
     async def accepts(self, encoded: bytes, table: AnyTable, thresholds: Sequence[BasisPoints]) -> bool | str:
         """`verifyCertificateProportion`, one threshold for each column."""
-        answer = await self._call("verifyCertificateProportion", encoded, table, thresholds)
+        answer = await self._check_call("verifyCertificateProportion", encoded, table, thresholds)
         if isinstance(answer, str):
             return answer
-        accepted, *_ = self.contract.answer("verifyCertificateProportion", answer)
+        accepted, *_ = self.contract.decode_result("verifyCertificateProportion", answer)
         return bool(accepted)
 
     async def ask(self, table: AnyTable, function: str, *arguments: object) -> tuple[object, ...]:
         """Any view, while this table is shown."""
-        return self.contract.answer(
+        return self.contract.decode_result(
             function, await self._request(self.contract.call(function, *arguments), table)
         )
 
-    async def _call(
+    async def _check_call(
         self,
         function: str,
         encoded: bytes,
@@ -147,7 +149,7 @@ async def encoded_by_mailbox(anvil: Anvil, mailbox: str, function: str, encoded:
     empty = NO_ECDSA_CERTIFICATE if function == "getECDSACertificateBytes" else NO_CERTIFICATE
     data = contract.call(function, empty)[:4] + encoded
     answer: str = await anvil.rpc.request("eth_call", {"to": mailbox, "data": "0x" + data.hex()}, "latest")
-    (found,) = contract.answer(function, bytes.fromhex(answer.removeprefix("0x")))
+    (found,) = contract.decode_result(function, bytes.fromhex(answer.removeprefix("0x")))
     return bytes(found)
 
 

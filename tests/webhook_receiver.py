@@ -20,9 +20,9 @@ class Pager:
     url: str = ""
     status: int = 200
     """What it answers to those."""
-    heard: list[dict[str, Any]] = field(default_factory=list)
+    record: list[dict[str, Any]] = field(default_factory=list)
     """Every notice that it has taken."""
-    refused: int = 0
+    refusal_counts: int = 0
     _news: asyncio.Condition = field(default_factory=asyncio.Condition)
 
     async def take(self, request: web.Request) -> web.Response:
@@ -31,9 +31,9 @@ class Pager:
         status = self.status if known else 401
         async with self._news:
             if status == 200:
-                self.heard.append(await request.json())
+                self.record.append(await request.json())
             else:
-                self.refused += 1
+                self.refusal_counts += 1
             self._news.notify_all()
         return web.Response(status=status)
 
@@ -42,11 +42,11 @@ class Pager:
         async with asyncio.timeout(patience_s), self._news:
             await self._news.wait_for(lambda: holds(self))
 
-    def told(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
+    def as_data(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
         """Each time that it heard of this alert: firing or resolved, and the alert."""
         return [
             (one["status"], one)
-            for notice in self.heard
+            for notice in self.record
             for one in notice["alerts"]
             if one["labels"]["alertname"] == alert
         ]

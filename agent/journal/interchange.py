@@ -21,7 +21,7 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from agent.journal.port import JournalEntry, MergeableJournal, PastAttempt, SlotJournal
+from agent.journal.port import JournalEntry, MergeableJournal, PrunedAttempt, SlotJournal
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
 from hourglass.settings.types import StrictModel
@@ -45,7 +45,7 @@ Time = Number
 
 
 @dataclass(frozen=True, slots=True)
-class JournalPage:
+class JournalContents:
     """The full contents of a journal. When read from disk, the iterables can be consumed only once."""
 
     operator: Address
@@ -53,7 +53,7 @@ class JournalPage:
     alive: ChainTime | None
     entries: Iterable[JournalEntry]
     observations: Iterable[Observation]
-    past: Iterable[PastAttempt] = ()
+    past: Iterable[PrunedAttempt] = ()
 
 
 class _Attestation(StrictModel):
@@ -65,23 +65,23 @@ class _Observation(StrictModel):
     message: str
 
 
-class _Past(StrictModel):
+class _PrunedAttempt(StrictModel):
     execution: str
     phase: Number
     attempt: Number
 
 
-class _File(StrictModel):
+class _InterchangeFile(StrictModel):
     version: int
     operator: str
     watermark: Time
     alive: Time | None
     attestations: tuple[_Attestation, ...]
     observations: tuple[_Observation, ...]
-    past: tuple[_Past, ...] = ()
+    past: tuple[_PrunedAttempt, ...] = ()
 
 
-def encode_journal(contents: JournalPage) -> Iterator[bytes]:
+def encode_journal(contents: JournalContents) -> Iterator[bytes]:
     """Encode the interchange file deterministically, one entry at a time, because a journal may not fit in memory."""
     fields = {
         "version": VERSION,
@@ -95,33 +95,33 @@ def encode_journal(contents: JournalPage) -> Iterator[bytes]:
         for entry in contents.entries
     )
     observed = ({"message": "0x" + encode(observation).hex()} for observation in contents.observations)
-    yield from _listed("attestations", attested)
-    yield from _listed("observations", observed)
+    yield from _encode_list("attestations", attested)
+    yield from _encode_list("observations", observed)
     past = (
         {"execution": "0x" + execution.hex(), "phase": phase, "attempt": attempt}
         for execution, phase, attempt in contents.past
     )
-    yield from _listed("past", past)
+    yield from _encode_list("past", past)
     yield b"}\n"
 
 
-def _listed(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
+def _encode_list(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
     yield f',\n"{name}": ['.encode()
     for index, entry in enumerate(entries):
         yield (b",\n" if index else b"\n") + json.dumps(entry).encode()
     yield b"]"
 
 
-def decode_journal(data: bytes) -> JournalPage:
+def decode_journal(data: bytes) -> JournalContents:
     """Parse an interchange file. Raises DecodeError(MALFORMED)."""
     try:
-        file = _File.model_validate_json(data)
+        file = _InterchangeFile.model_validate_json(data)
         if file.version != VERSION:
             raise ValueError(f"the file has version {file.version}, but this release reads version {VERSION}")
         operator = Address.parse(file.operator)
-        entries = tuple(_entry(entry, operator) for entry in file.attestations)
-        observations = tuple(_observation(entry, operator) for entry in file.observations)
-        past = tuple(map(_past, file.past))
+        entries = tuple(_parse_entry(entry, operator) for entry in file.attestations)
+        observations = tuple(_parse_observation(entry, operator) for entry in file.observations)
+        past = tuple(map(_parse_pruned_attempt, file.past))
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(str(part) for part in first["loc"])
@@ -131,10 +131,10 @@ def decode_journal(data: bytes) -> JournalPage:
     except ValueError as error:
         raise DecodeError(Reason.MALFORMED, f"{error}.") from error
     alive = None if file.alive is None else ChainTime(file.alive)
-    return JournalPage(operator, ChainTime(file.watermark), alive, entries, observations, past)
+    return JournalContents(operator, ChainTime(file.watermark), alive, entries, observations, past)
 
 
-def merge(contents: JournalPage, into: MergeableJournal) -> int:
+def merge(contents: JournalContents, into: MergeableJournal) -> int:
     """Atomically add the entries that the target journal lacks, and return the number of attestations added.
 
     Raises SignerError(WOULD_EQUIVOCATE) if the two journals hold different digests for the same slot.
@@ -157,42 +157,42 @@ def merge(contents: JournalPage, into: MergeableJournal) -> int:
     return len(new)
 
 
-def page_of(
+def journal_contents(
     operator: Address,
     journal: SlotJournal,
     entries: Iterable[JournalEntry],
     observations: Iterable[Observation],
-    past: Iterable[PastAttempt] = (),
-) -> JournalPage:
+    past: Iterable[PrunedAttempt] = (),
+) -> JournalContents:
     """Combine a journal's entries with its watermark and last heartbeat for export."""
-    return JournalPage(operator, journal.watermark, journal.alive, entries, observations, past)
+    return JournalContents(operator, journal.watermark, journal.alive, entries, observations, past)
 
 
-def _entry(entry: _Attestation, operator: Address) -> JournalEntry:
-    message = decode(_bytes(entry.message))
+def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:
+    message = decode(_parse_hex(entry.message))
     if not isinstance(message, Attestation) or message.operator != operator:
         raise ValueError(f"an entry is not an attestation by {operator}")
-    digest = _bytes(entry.digest)
+    digest = _parse_hex(entry.digest)
     if len(digest) != 32:
         raise ValueError("a digest must be 32 bytes long")
     return JournalEntry(Digest(digest), message)
 
 
-def _observation(entry: _Observation, operator: Address) -> Observation:
-    message = decode(_bytes(entry.message))
+def _parse_observation(entry: _Observation, operator: Address) -> Observation:
+    message = decode(_parse_hex(entry.message))
     if not isinstance(message, Observation) or message.operator != operator:
         raise ValueError(f"an entry is not an observation by {operator}")
     return message
 
 
-def _past(entry: _Past) -> PastAttempt:
-    execution = _bytes(entry.execution)
+def _parse_pruned_attempt(entry: _PrunedAttempt) -> PrunedAttempt:
+    execution = _parse_hex(entry.execution)
     if len(execution) != WORD_BYTES:
         raise ValueError(f"an execution ID must be {WORD_BYTES} bytes long")
     return ExecutionId(execution), PhaseIndex(entry.phase), Attempt(entry.attempt)
 
 
-def _bytes(text: str) -> bytes:
+def _parse_hex(text: str) -> bytes:
     if not text.startswith("0x"):
         raise ValueError("bytes must be hexadecimal with a 0x prefix")
     return bytes.fromhex(text[2:])

@@ -10,7 +10,7 @@ from hourglass.workflow.identifiers import Attempt, ChainTime, Digest, Execution
 from hourglass.workflow.series import MAX_TICKS
 from messages.types import Attestation, Observation
 
-PastAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
+PrunedAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 """An attempt whose signatures have been pruned from the journal."""
 
 
@@ -22,7 +22,7 @@ class JournalEntry:
     attestation: Attestation
 
 
-KEPT_TICKS = MAX_TICKS
+RETAINED_TICKS = MAX_TICKS
 """The number of an attempt's latest ticks that the journal holds. Only streams have more."""
 
 
@@ -44,7 +44,7 @@ class SlotJournal(Protocol):
         """The chain time of the journal's latest heartbeat, or None if unknown."""
         ...
 
-    def may_have(self, slot: ObservationSlot | Slot) -> bool:
+    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return False if the journal definitely has no entry for the slot. Does not read the disk."""
         ...
 
@@ -60,7 +60,7 @@ class SlotJournal(Protocol):
         """Return the journal entry for this exact slot and round, or None."""
         ...
 
-    def is_past(self, slot: ObservationSlot | Slot) -> bool:
+    def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if signatures for this attempt or tick may have been pruned, in which case nothing new may be
         signed.
         """
@@ -78,7 +78,7 @@ class SlotJournal(Protocol):
         """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
         ...
 
-    def one_commit(self) -> AbstractContextManager[None]:
+    def transaction(self) -> AbstractContextManager[None]:
         """Group one thread's writes into one atomic commit.
 
         The writes become durable only when the context exits. If the exit raises SignerError, none of them is recorded.
@@ -95,7 +95,7 @@ class MergeableJournal(SlotJournal, Protocol):
         observations: Iterable[Observation],
         alive: ChainTime,
         watermark: ChainTime,
-        past: Iterable[PastAttempt] = (),
+        past: Iterable[PrunedAttempt] = (),
     ) -> None:
         """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
         ...

@@ -15,22 +15,22 @@ up to that ID belong to attempts that started before the checkpoint.
 import sqlite3
 from collections.abc import Iterable
 
-from agent.journal.port import KEPT_TICKS
+from agent.journal.port import RETAINED_TICKS
 from hourglass.workflow.identifiers import ChainTime
 
 DAY_S = 86_400
-KEPT_S = 30 * DAY_S
+RETENTION_S = 30 * DAY_S
 """Retention period of journal entries. At least `MAX_EVIDENCE_LIFETIME` of the AllocationManagerSlasher contract."""
-AT_ONCE = 1_000
+PRUNE_BATCH_SIZE = 1_000
 """Maximum rows pruned from each table per heartbeat. Signing is blocked while rows are pruned."""
 
 # Earlier releases ignore these tables and leave them intact.
-DAYS = """
+CREATE_CHECKPOINTS = """
 CREATE TABLE IF NOT EXISTS days (
     time INTEGER NOT NULL, attested INTEGER NOT NULL, observed INTEGER NOT NULL
 ) STRICT;
 """
-PAST = """
+CREATE_PRUNED_ATTEMPTS = """
 CREATE TABLE IF NOT EXISTS past (
     execution_id BLOB NOT NULL, phase_index INTEGER NOT NULL, attempt INTEGER NOT NULL,
     UNIQUE (execution_id, phase_index, attempt)
@@ -39,13 +39,15 @@ CREATE TABLE IF NOT EXISTS past (
 """The table of pruned attempts. It needs no chain or contract column, because execution IDs and task hashes include
 both.
 """
-NOTE = """
+INSERT_CHECKPOINT = """
 INSERT INTO days SELECT ?, (SELECT ifnull(max(rowid), 0) FROM attestations),
     (SELECT ifnull(max(rowid), 0) FROM observations)
 WHERE NOT EXISTS (SELECT 1 FROM days WHERE time > ?)
 """
-REMEMBER = "INSERT OR IGNORE INTO past SELECT execution_id, phase_index, attempt"
-LATEST = "SELECT time, attested, observed FROM days WHERE time <= ? ORDER BY time DESC LIMIT 1"
+INSERT_PRUNED_ATTEMPTS = "INSERT OR IGNORE INTO past SELECT execution_id, phase_index, attempt"
+SELECT_LATEST_CHECKPOINT = (
+    "SELECT time, attested, observed FROM days WHERE time <= ? ORDER BY time DESC LIMIT 1"
+)
 
 ATTEMPT_COLUMNS = "chain_id, state_machine, execution_id, phase_index, attempt"
 LATEST_TICK = f"""
@@ -58,34 +60,38 @@ Change = tuple[str, Iterable[tuple[object, ...]]]
 """An SQL statement and the parameter rows with which to execute it."""
 
 
-def forgotten(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainTime, tuple[Change, ...]]:
+def plan_pruning(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainTime, tuple[Change, ...]]:
     """Return the new watermark and the pruning statements for time `now`. Both must be committed together."""
-    checkpoint = (NOTE, [(now, now - DAY_S)])
-    latest = connection.execute(LATEST, (now - KEPT_S,)).fetchone()
+    checkpoint = (INSERT_CHECKPOINT, [(now, now - DAY_S)])
+    latest = connection.execute(SELECT_LATEST_CHECKPOINT, (now - RETENTION_S,)).fetchone()
     if latest is None:
         return ChainTime(0), (checkpoint,)
     time, attested, observed = latest
     # Add a day of margin: a signature can be about a block newer than its checkpoint's time.
     return ChainTime(time + DAY_S), (
         checkpoint,
-        (f"{REMEMBER} {_oldest('attestations')}", [(attested, AT_ONCE)]),
-        (f"DELETE {_oldest('attestations')}", [(attested, AT_ONCE)]),
-        (f"DELETE {_oldest('observations')}", [(observed, AT_ONCE)]),
+        (f"{INSERT_PRUNED_ATTEMPTS} {_oldest_rows_clause('attestations')}", [(attested, PRUNE_BATCH_SIZE)]),
+        (f"DELETE {_oldest_rows_clause('attestations')}", [(attested, PRUNE_BATCH_SIZE)]),
+        (f"DELETE {_oldest_rows_clause('observations')}", [(observed, PRUNE_BATCH_SIZE)]),
         ("DELETE FROM days WHERE time < ?", [(time,)]),
     )
 
 
-def without_old_ticks(table: str, keys: Iterable[tuple[object, ...]]) -> Change:
+def prune_old_ticks(table: str, keys: Iterable[tuple[object, ...]]) -> Change:
     """Return the statement that prunes old ticks when new ticks are recorded.
 
     Each of `keys` holds an attempt's columns and a tick. The latest tick is always kept, and shows that earlier ticks
     may have been signed.
     """
-    old = [(*attempt, int(str(tick)) - KEPT_TICKS) for *attempt, tick in keys if int(str(tick)) > KEPT_TICKS]
+    old = [
+        (*attempt, int(str(tick)) - RETAINED_TICKS)
+        for *attempt, tick in keys
+        if int(str(tick)) > RETAINED_TICKS
+    ]
     return f"DELETE FROM {table} WHERE ({ATTEMPT_COLUMNS}) = (?, ?, ?, ?, ?) AND tick BETWEEN 1 AND ?", old
 
 
-def _oldest(table: str) -> str:
+def _oldest_rows_clause(table: str) -> str:
     # Keep the last row: an empty table would restart its row IDs, and the checkpoints would refer to the wrong rows.
     return f"""
     FROM {table} WHERE rowid IN (

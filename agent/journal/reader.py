@@ -9,31 +9,31 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from agent.journal.sqlite import MARK_SUFFIX, SCHEMA_VERSION, is_doubtful, undo_of
+from agent.journal.sqlite import MARK_SUFFIX, SCHEMA_VERSION, may_be_outdated, rollback_file_of
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
-FIRST_WITH_TIMES = 2
+FIRST_SCHEMA_WITH_TIMES = 2
 """The first schema version that has the `times` table. An agent migrates older journals at startup."""
 
 
 @dataclass(frozen=True, slots=True)
-class JournalSeen:
+class JournalState:
     """The state of a journal, as far as a read-only inspection can determine it."""
 
     in_use: bool = False
     """True if a process has the journal open. The other fields are then unknown."""
-    cut_short: bool = False
+    has_interrupted_write: bool = False
     """True if a write was interrupted. The next agent start rolls it back; until then the other fields are unknown."""
     commits: int = 0
     alive: ChainTime | None = None
     """The chain time of the journal's latest heartbeat, or None if unknown."""
-    is_doubtful: bool = False
+    may_be_outdated: bool = False
     """True if the journal has no high-water mark or was moved while open, so it may be an outdated copy."""
 
 
-def look_at_journal(path: Path) -> JournalSeen | None:
+def inspect_journal(path: Path) -> JournalState | None:
     """Inspect the journal at `path`. Return None if it does not exist yet.
 
     Raises SignerError(JOURNAL_UNAVAILABLE) if an agent would reject the journal: it is corrupt, is behind its
@@ -52,9 +52,9 @@ def look_at_journal(path: Path) -> JournalSeen | None:
     except sqlite3.Error as error:
         match getattr(error, "sqlite_errorcode", None):
             case sqlite3.SQLITE_BUSY:
-                return JournalSeen(in_use=True)
+                return JournalState(in_use=True)
             case sqlite3.SQLITE_READONLY_ROLLBACK:
-                return JournalSeen(cut_short=True)
+                return JournalState(has_interrupted_write=True)
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
     except (OSError, ValueError) as error:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
@@ -66,13 +66,13 @@ def look_at_journal(path: Path) -> JournalSeen | None:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
     # Discard the heartbeat of a possibly outdated journal, as an agent would.
     return (
-        replace(state, alive=None, is_doubtful=True)
-        if is_doubtful(mark_text, undo_of(path).exists())
+        replace(state, alive=None, may_be_outdated=True)
+        if may_be_outdated(mark_text, rollback_file_of(path).exists())
         else state
     )
 
 
-def _read(path: Path) -> JournalSeen:
+def _read(path: Path) -> JournalState:
     with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", timeout=0, uri=True)) as reader:
         (version,) = reader.execute("PRAGMA user_version").fetchone()
         if version > SCHEMA_VERSION:
@@ -81,6 +81,6 @@ def _read(path: Path) -> JournalSeen:
             )
         (commits,) = reader.execute("SELECT commits FROM generation").fetchone()
         alive = None
-        if version >= FIRST_WITH_TIMES:
+        if version >= FIRST_SCHEMA_WITH_TIMES:
             (alive,) = reader.execute("SELECT alive FROM times").fetchone()
-        return JournalSeen(commits=commits, alive=alive)
+        return JournalState(commits=commits, alive=alive)

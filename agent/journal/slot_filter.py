@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 
-PLACES = 1 << 23
+FILTER_BITS = 1 << 23
 """Filter size in bits (1 MiB). With a million phases in the journal, the false-positive rate is about 10%."""
 
 
@@ -17,16 +17,16 @@ PLACES = 1 << 23
 class SlotFilter:
     """A Bloom filter of the slots that may have journal entries."""
 
-    _taken: bytearray = field(default_factory=lambda: bytearray(PLACES // 8), repr=False)
+    _bits: bytearray = field(default_factory=lambda: bytearray(FILTER_BITS // 8), repr=False)
 
     def add(self, phases: Iterable[tuple[bytes, int]]) -> None:
         """Add phases, given as (execution ID, phase index), before their entries are written. Not thread-safe."""
-        bits = self._taken
+        bits = self._bits
         for phase in phases:
-            bit = hash(phase) % PLACES
+            bit = hash(phase) % FILTER_BITS
             bits[bit >> 3] |= 1 << (bit & 7)
 
-    def may_have(self, slot: ObservationSlot | Slot) -> bool:
+    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return False if the journal definitely has no entry for the slot."""
-        bit = hash((slot.execution_id, slot.phase_index)) % PLACES
-        return bool(self._taken[bit >> 3] & 1 << (bit & 7))
+        bit = hash((slot.execution_id, slot.phase_index)) % FILTER_BITS
+        return bool(self._bits[bit >> 3] & 1 << (bit & 7))

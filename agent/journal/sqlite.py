@@ -28,8 +28,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
-from agent.journal.port import KEPT_TICKS, JournalEntry, PastAttempt
-from agent.journal.pruning import DAYS, LATEST_TICK, PAST, Change, forgotten, without_old_ticks
+from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
+from agent.journal.pruning import (
+    CREATE_CHECKPOINTS,
+    CREATE_PRUNED_ATTEMPTS,
+    LATEST_TICK,
+    Change,
+    plan_pruning,
+    prune_old_ticks,
+)
 from agent.journal.slot_filter import SlotFilter
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
@@ -62,7 +69,7 @@ LOCK_TIMEOUT_S = 1.0
 """How long to wait for the database lock. A reader (`agent.journal.reader`) holds it briefly, another agent
 indefinitely.
 """
-READ_AT_ONCE = 100
+READ_BATCH_SIZE = 100
 """Rows fetched per batch. A phase result has up to 16 KiB, and a task result up to 128 KiB."""
 SLOT_COLUMNS = "chain_id, state_machine, execution_id, phase_index, attempt, tick"
 STRICT_SINCE = (3, 37)
@@ -85,8 +92,8 @@ CREATE TABLE observations (
 CREATE TABLE generation (commits INTEGER NOT NULL) STRICT;
 INSERT INTO generation VALUES (0);
 """
-ATTESTED = f"attestations VALUES ({', '.join('?' * 15)})"
-OBSERVED = f"observations VALUES ({', '.join('?' * 12)})"
+ATTESTATION_VALUES = f"attestations VALUES ({', '.join('?' * 15)})"
+OBSERVATION_VALUES = f"observations VALUES ({', '.join('?' * 12)})"
 PHASES = """
 SELECT execution_id, phase_index FROM attestations UNION ALL SELECT execution_id, phase_index FROM observations
 """
@@ -98,7 +105,7 @@ INSERT INTO times VALUES (NULL, 0);
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _QueuedWrite:
     """An attestation that is queued for the next commit."""
 
     wanted: JournalEntry
@@ -107,7 +114,7 @@ class _Waiting:
 
 
 @dataclass(slots=True)
-class _SharedCommit:
+class _Transaction:
     """The state of an atomic commit that groups several writes by one thread."""
 
     failure: BaseException | None = None
@@ -122,16 +129,16 @@ class Journal:
     _connection: sqlite3.Connection
     _mark: int
     _generation: int
-    _alive: ChainTime | None = None
+    _last_heartbeat: ChainTime | None = None
     _watermark: ChainTime = ChainTime(0)
-    _turn: threading.RLock = field(default_factory=threading.RLock)
-    _marked: int = 0
+    _access_lock: threading.RLock = field(default_factory=threading.RLock)
+    _marked_generation: int = 0
     """The commit counter last written to the high-water mark file."""
-    _waiting: list["_Waiting"] = field(default_factory=list)
+    _queued: list["_QueuedWrite"] = field(default_factory=list)
     """Attestations queued for recording, each by a thread that is waiting for the lock."""
-    _may_have_forgotten: bool = True
+    _may_have_pruned: bool = True
     """False if no attempt has ever been pruned, so the lookup in the `past` table can be skipped."""
-    _shared: _SharedCommit | None = None
+    _transaction: _Transaction | None = None
     """The open transaction of the thread that holds the lock, if any."""
     _slots: SlotFilter = field(default_factory=SlotFilter)
 
@@ -155,15 +162,15 @@ class Journal:
                 # Create both files with owner-only access: the journal reveals results before they are public on-chain.
                 mark = os.open(mark_path, os.O_RDWR | os.O_CREAT, 0o600)
                 os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
-                has_rollback_file = undo_of(path).exists()
+                has_rollback_file = rollback_file_of(path).exists()
                 connection = sqlite3.connect(
                     path, timeout=LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
                 )
                 _lock(connection)
-                generation = _prepare(connection)
+                generation = _prepare_schema(connection)
                 mark_text = os.pread(mark, 32, 0).decode("ascii")
                 marked = int(mark_text or "0")
-                if generation and is_doubtful(mark_text, has_rollback_file):
+                if generation and may_be_outdated(mark_text, has_rollback_file):
                     # The journal may be outdated, so discard its heartbeat. The freshness check then raises the
                     # watermark.
                     connection.execute("UPDATE times SET alive = NULL")
@@ -180,10 +187,10 @@ class Journal:
                 connection.execute("UPDATE generation SET commits = commits + 1")
                 generation += 1
                 # A crash right after a commit leaves the mark behind. Update it before any signature is resent.
-                _raise_mark(mark, generation)
+                _write_mark(mark, generation)
                 has_pruned = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
             opened = cls(path, connection, mark, generation, alive, watermark, lock, generation)
-            opened._may_have_forgotten = has_pruned
+            opened._may_have_pruned = has_pruned
             with _unavailable_if(path, sqlite3.Error):
                 opened._slots.add(connection.execute(PHASES))
             yield opened
@@ -193,7 +200,7 @@ class Journal:
             with lock:
                 if opened is not None:
                     with suppress(OSError):
-                        _raise_mark(opened._mark, opened._generation, CLOSED)
+                        _write_mark(opened._mark, opened._generation, CLOSED)
                 if connection is not None:
                     connection.close()
                 if mark is not None:
@@ -209,7 +216,7 @@ class Journal:
     @property
     def alive(self) -> ChainTime | None:
         """The chain time of the journal's latest heartbeat, or None if unknown."""
-        return self._alive
+        return self._last_heartbeat
 
     def check_owner(self, operator: Address) -> None:
         """Raise SignerError(JOURNAL_UNAVAILABLE) if the journal holds another operator's signatures.
@@ -228,47 +235,47 @@ class Journal:
             )
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
 
-    def may_have(self, slot: ObservationSlot | Slot) -> bool:
+    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return False if the journal definitely has no entry for the slot. Does not read the disk."""
-        return self._slots.may_have(slot)
+        return self._slots.may_contain(slot)
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
         """Return all attestations for this phase attempt and tick, ordered by round."""
-        if not self.may_have(slot):
+        if not self.may_contain(slot):
             return ()
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._raise_mark()
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            self._sync_mark()
             rows = self._connection.execute(
                 f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?) ORDER BY round",
                 _key(slot),
             ).fetchall()
-        return tuple(_entry(slot, row).attestation for row in rows)
+        return tuple(_entry_from_row(slot, row).attestation for row in rows)
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
         """Return the observation for this slot, or None."""
-        if not self.may_have(slot):
+        if not self.may_contain(slot):
             return None
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._raise_mark()
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            self._sync_mark()
             return self._observation(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
         """Return the journal entry for this exact slot and round, or None."""
-        if not self.may_have(slot):
+        if not self.may_contain(slot):
             return None
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._raise_mark()
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            self._sync_mark()
             return self._entry(slot)
 
-    def is_past(self, slot: ObservationSlot | Slot) -> bool:
+    def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if signatures for this attempt or tick may have been pruned, in which case nothing new may be
         signed.
         """
-        if slot.tick and self._latest_tick(slot) >= slot.tick + KEPT_TICKS:
+        if slot.tick and self._latest_tick(slot) >= slot.tick + RETAINED_TICKS:
             return True
-        if not self._may_have_forgotten:
+        if not self._may_have_pruned:
             return False
-        attempt: PastAttempt = (slot.execution_id, slot.phase_index, slot.attempt)
+        attempt: PrunedAttempt = (slot.execution_id, slot.phase_index, slot.attempt)
         found = "SELECT 1 FROM past WHERE (execution_id, phase_index, attempt) = (?, ?, ?)"
         return self._first_row(found, attempt) is not None
 
@@ -282,12 +289,12 @@ class Journal:
         attested, observed = self._first_row(counted)
         return attested, observed
 
-    def everything(self) -> tuple[Iterator[JournalEntry], Iterator[Observation], Iterator[PastAttempt]]:
+    def iter_contents(self) -> tuple[Iterator[JournalEntry], Iterator[Observation], Iterator[PrunedAttempt]]:
         """Return lazy iterators over all attestations, observations and pruned attempts, in insertion order."""
         return (
-            self._all("attestations", lambda row: _entry(_slot(row), row)),
-            self._all("observations", lambda row: _observed(_slot(row), row)),
-            self._all("past", _past),
+            self._iter_table("attestations", lambda row: _entry_from_row(_slot_from_row(row), row)),
+            self._iter_table("observations", lambda row: _observation_from_row(_slot_from_row(row), row)),
+            self._iter_table("past", _pruned_attempt_from_row),
         )
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
@@ -296,21 +303,21 @@ class Journal:
         Outside `transaction`, the entry is on disk when this method returns. The caller must compare the digests to
         detect a conflict.
         """
-        own_write = _Waiting(JournalEntry(digest, attestation))
-        self._waiting.append(own_write)
+        own_write = _QueuedWrite(JournalEntry(digest, attestation))
+        self._queued.append(own_write)
         try:
-            with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
+            with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
                 # The previous lock holder may already have committed this entry in its batch.
-                return own_write.recorded or self._record_waiting(own_write)
+                return own_write.recorded or self._record_queued(own_write)
         finally:
             if own_write.recorded is None:
-                self._waiting.remove(own_write)
+                self._queued.remove(own_write)
 
-    def _record_waiting(self, own_write: "_Waiting") -> JournalEntry:
+    def _record_queued(self, own_write: "_QueuedWrite") -> JournalEntry:
         """Record all queued attestations in one commit, so that they share one fsync (group commit)."""
-        self._raise_mark()
+        self._sync_mark()
         # An open transaction can still fail, so it must not mark other threads' entries as recorded.
-        waiting = tuple(self._waiting) if self._shared is None else (own_write,)
+        waiting = tuple(self._queued) if self._transaction is None else (own_write,)
         stored: dict[Slot, JournalEntry] = {}
         new: list[JournalEntry] = []
         for queued in waiting:
@@ -323,32 +330,33 @@ class Journal:
         if new:
             keys = [_key(entry.attestation.slot) for entry in new]
             self._write(
-                (f"INSERT INTO {ATTESTED}", self._attested(new)), without_old_ticks("attestations", keys)
+                (f"INSERT INTO {ATTESTATION_VALUES}", self._attestation_rows(new)),
+                prune_old_ticks("attestations", keys),
             )
         for queued in waiting:
             queued.recorded = stored[queued.wanted.attestation.slot]
-            self._waiting.remove(queued)
+            self._queued.remove(queued)
         return stored[own_write.wanted.attestation.slot]
 
     def record_observation(self, observation: Observation) -> Observation:
         """Record the observation unless the slot already has one, and return the slot's stored observation."""
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._raise_mark()
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            self._sync_mark()
             found = self._observation(observation.slot)
             if found is not None:
                 return found
             self._write(
-                (f"INSERT INTO {OBSERVED}", self._observed([observation])),
-                without_old_ticks("observations", [_key(observation.slot)]),
+                (f"INSERT INTO {OBSERVATION_VALUES}", self._observation_rows([observation])),
+                prune_old_ticks("observations", [_key(observation.slot)]),
             )
             return observation
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time decreases."""
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            pruning_watermark, changes = forgotten(self._connection, alive)
-            self._may_have_forgotten |= pruning_watermark > 0
-            self._note(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            pruning_watermark, changes = plan_pruning(self._connection, alive)
+            self._may_have_pruned |= pruning_watermark > 0
+            self._write_with_times(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
 
     def record_all(
         self,
@@ -356,63 +364,63 @@ class Journal:
         observations: Iterable[Observation],
         alive: ChainTime,
         watermark: ChainTime,
-        past: Iterable[PastAttempt] = (),
+        past: Iterable[PrunedAttempt] = (),
     ) -> None:
         """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._may_have_forgotten = True
-            self._note(
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            self._may_have_pruned = True
+            self._write_with_times(
                 alive,
                 watermark,
-                (f"INSERT OR IGNORE INTO {ATTESTED}", self._attested(entries)),
-                (f"INSERT OR IGNORE INTO {OBSERVED}", self._observed(observations)),
+                (f"INSERT OR IGNORE INTO {ATTESTATION_VALUES}", self._attestation_rows(entries)),
+                (f"INSERT OR IGNORE INTO {OBSERVATION_VALUES}", self._observation_rows(observations)),
                 ("INSERT OR IGNORE INTO past VALUES (?, ?, ?)", past),
             )
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     def _first_row(self, query: str, values: tuple[object, ...] = ()) -> Any:
-        with self._turn, _unavailable_if(self.path, sqlite3.Error):
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error):
             return self._connection.execute(query, values).fetchone()
 
-    def _attested(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
+    def _attestation_rows(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
         """Yield rows to insert, adding each slot to the filter first, which prevents false negatives."""
         for entry in entries:
             self._slots.add([(entry.attestation.slot.execution_id, entry.attestation.slot.phase_index)])
-            yield _attested_row(entry.digest, entry.attestation)
+            yield _attestation_row(entry.digest, entry.attestation)
 
-    def _observed(self, observations: Iterable[Observation]) -> Iterator[tuple[object, ...]]:
+    def _observation_rows(self, observations: Iterable[Observation]) -> Iterator[tuple[object, ...]]:
         for observation in observations:
             self._slots.add([(observation.slot.execution_id, observation.slot.phase_index)])
-            yield _observed_row(observation)
+            yield _observation_row(observation)
 
-    def _all(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
-        with self._turn, _unavailable_if(self.path, sqlite3.Error):
+    def _iter_table(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error):
             rows = self._connection.execute(f"SELECT * FROM {table} ORDER BY rowid")
         while True:
             # Release the lock between batches: the caller may abandon the iterator, and closing the journal needs the
             # lock.
-            with self._turn, _unavailable_if(self.path, sqlite3.Error, ValueError):
-                batch = [read(row) for row in rows.fetchmany(READ_AT_ONCE)]
+            with self._access_lock, _unavailable_if(self.path, sqlite3.Error, ValueError):
+                batch = [read(row) for row in rows.fetchmany(READ_BATCH_SIZE)]
             if not batch:
                 return
             yield from batch
 
-    def _note(self, alive: ChainTime, watermark: ChainTime, *changes: Change) -> None:
-        later = ChainTime(max(self._alive or 0, alive))
+    def _write_with_times(self, alive: ChainTime, watermark: ChainTime, *changes: Change) -> None:
+        later = ChainTime(max(self._last_heartbeat or 0, alive))
         higher = ChainTime(max(self._watermark, watermark))
         self._write(*changes, ("UPDATE times SET alive = ?, watermark = ?", [(later, higher)]))
-        self._alive, self._watermark = later, higher
+        self._last_heartbeat, self._watermark = later, higher
 
     @contextmanager
-    def one_commit(self) -> Iterator[None]:
+    def transaction(self) -> Iterator[None]:
         """Group this thread's writes into one atomic commit, so that they share one fsync.
 
         Nothing is durable until the context exits, so no signature may be released before then. If any write failed,
         the exit raises SignerError(JOURNAL_UNAVAILABLE) and nothing is recorded.
         """
-        with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            shared = self._shared = _SharedCommit()
+        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            shared = self._transaction = _Transaction()
             try:
                 yield
                 if shared.failure is not None:
@@ -420,12 +428,12 @@ class Journal:
                 if self._connection.in_transaction:
                     self._commit()
             finally:
-                self._shared = None
+                self._transaction = None
                 self._roll_back()
 
     def _write(self, *changes: Change) -> None:
         """Apply the changes in one commit, or as part of the open transaction."""
-        shared = self._shared
+        shared = self._transaction
         if shared is not None and shared.failure is not None:
             raise shared.failure
         try:
@@ -453,45 +461,45 @@ class Journal:
         # Update the mark after the commit and before any signature is released. A crash in between leaves the mark
         # behind, which is harmless. The opposite order would leave the journal behind its mark and block the next
         # start.
-        self._raise_mark()
+        self._sync_mark()
 
-    def _raise_mark(self) -> None:
+    def _sync_mark(self) -> None:
         """Bring the high-water mark up to date. Called before returning any signature, since an earlier update may have
         failed.
         """
-        if self._marked < self._generation:
-            _raise_mark(self._mark, self._generation)
-            self._marked = self._generation
+        if self._marked_generation < self._generation:
+            _write_mark(self._mark, self._generation)
+            self._marked_generation = self._generation
 
     def _entry(self, slot: Slot) -> JournalEntry | None:
-        if not self.may_have(slot):
+        if not self.may_contain(slot):
             return None
         row = self._connection.execute(
             f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}, round) = (?, ?, ?, ?, ?, ?, ?)",
             (*_key(slot), slot.round),
         ).fetchone()
-        return None if row is None else _entry(slot.observation_slot, row)
+        return None if row is None else _entry_from_row(slot.observation_slot, row)
 
     def _observation(self, slot: ObservationSlot) -> Observation | None:
-        if not self.may_have(slot):
+        if not self.may_contain(slot):
             return None
         row = self._connection.execute(
             f"SELECT * FROM observations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?)", _key(slot)
         ).fetchone()
-        return None if row is None else _observed(slot, row)
+        return None if row is None else _observation_from_row(slot, row)
 
 
-def _raise_mark(mark: int, generation: int, state: str = OPEN) -> None:
+def _write_mark(mark: int, generation: int, state: str = OPEN) -> None:
     os.pwrite(mark, f"{generation}{state}".encode("ascii"), 0)
     os.fdatasync(mark)
 
 
-def undo_of(path: Path) -> Path:
+def rollback_file_of(path: Path) -> Path:
     """Return the path of SQLite's rollback file, which is needed to undo an interrupted write."""
     return Path(f"{path.resolve()}-journal")
 
 
-def is_doubtful(marked: str, has_rollback_file: bool) -> bool:
+def may_be_outdated(marked: str, has_rollback_file: bool) -> bool:
     """Return True if the journal may lack signatures of any age.
 
     Without a mark, the journal could be any old copy. A journal that was not closed cleanly and was moved without its
@@ -509,18 +517,18 @@ def _lock(connection: sqlite3.Connection) -> None:
     connection.execute("COMMIT")
 
 
-def _prepare(connection: sqlite3.Connection) -> int:
+def _prepare_schema(connection: sqlite3.Connection) -> int:
     """Create, migrate or validate the schema, and return the commit counter."""
     (version,) = connection.execute("PRAGMA user_version").fetchone()
     if version == 0 and connection.execute("SELECT 1 FROM sqlite_master").fetchone() is not None:
         raise ValueError("the file is another program's database, not a journal")
     if version in (0, 1):
-        tables = strict_if_known(SCHEMA + TIMES if version == 0 else TIMES)
+        tables = strict_if_supported(SCHEMA + TIMES if version == 0 else TIMES)
         connection.executescript(f"BEGIN; {tables} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
     elif version != SCHEMA_VERSION:
         raise ValueError(f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}")
-    connection.execute(strict_if_known(DAYS))
-    connection.execute(strict_if_known(PAST))
+    connection.execute(strict_if_supported(CREATE_CHECKPOINTS))
+    connection.execute(strict_if_supported(CREATE_PRUNED_ATTEMPTS))
     (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if healthy != "ok":
         raise ValueError(f"the journal is damaged: {healthy}")
@@ -540,7 +548,7 @@ def _key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
     )
 
 
-def _attested_row(digest: Digest, attestation: Attestation) -> tuple[object, ...]:
+def _attestation_row(digest: Digest, attestation: Attestation) -> tuple[object, ...]:
     return (
         *_key(attestation.slot),
         attestation.slot.round,
@@ -555,7 +563,7 @@ def _attested_row(digest: Digest, attestation: Attestation) -> tuple[object, ...
     )
 
 
-def _observed_row(observation: Observation) -> tuple[object, ...]:
+def _observation_row(observation: Observation) -> tuple[object, ...]:
     signed = observation.observation
     return (
         *_key(observation.slot),
@@ -568,7 +576,7 @@ def _observed_row(observation: Observation) -> tuple[object, ...]:
     )
 
 
-def _entry(slot: ObservationSlot, row: tuple[object, ...]) -> JournalEntry:
+def _entry_from_row(slot: ObservationSlot, row: tuple[object, ...]) -> JournalEntry:
     round, digest, avs, number, operator, inputs, timestamp, result, signature = row[6:]
     attestation = Attestation(
         slot.in_round(Round(int(str(round)))),
@@ -582,7 +590,7 @@ def _entry(slot: ObservationSlot, row: tuple[object, ...]) -> JournalEntry:
     return JournalEntry(Digest(_blob(digest)), attestation)
 
 
-def _observed(slot: ObservationSlot, row: tuple[object, ...]) -> Observation:
+def _observation_from_row(slot: ObservationSlot, row: tuple[object, ...]) -> Observation:
     avs, number, operator, inputs, value, signature = row[6:]
     return Observation(
         slot,
@@ -592,12 +600,12 @@ def _observed(slot: ObservationSlot, row: tuple[object, ...]) -> Observation:
     )
 
 
-def _past(row: tuple[object, ...]) -> PastAttempt:
+def _pruned_attempt_from_row(row: tuple[object, ...]) -> PrunedAttempt:
     execution, phase, attempt = row
     return ExecutionId(_blob(execution)), PhaseIndex(int(str(phase))), Attempt(int(str(attempt)))
 
 
-def _slot(row: tuple[object, ...]) -> ObservationSlot:
+def _slot_from_row(row: tuple[object, ...]) -> ObservationSlot:
     """Decode a row's slot. The slot kind is not stored, and is derived from the attempt number."""
     chain_id, machine, execution, phase, attempt, tick = row[:6]
     number = int(str(attempt))
@@ -623,17 +631,19 @@ def _unavailable_if(path: Path, *errors: type[Exception]) -> Iterator[None]:
     try:
         yield
     except errors as error:
-        raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.{hint_for(error)}") from error
+        raise SignerError(
+            Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.{sqlite_version_hint(error)}"
+        ) from error
 
 
-def strict_if_known(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
+def strict_if_supported(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
     """Remove STRICT from the schema if this SQLite version lacks it. The journal writes correctly typed values either
     way.
     """
     return schema if release >= STRICT_SINCE else schema.replace(") STRICT;", ");")
 
 
-def hint_for(error: Exception) -> str:
+def sqlite_version_hint(error: Exception) -> str:
     """Return a hint if the error comes from an old SQLite reading STRICT tables, which looks like corruption."""
     if 'near "STRICT"' not in str(error):
         return ""

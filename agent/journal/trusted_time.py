@@ -7,14 +7,14 @@ from collections.abc import AsyncGenerator
 import structlog
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_exponential
 
-from agent.signer.port import AHEAD_S, OperatorSigner
+from agent.signer.port import MAX_CLOCK_SKEW_S, OperatorSigner
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, HourglassError, SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
-NOTE_S = 10.0
+HEARTBEAT_INTERVAL_S = 10.0
 """Interval between heartbeats. A normal restart stays well within `journal_trusted_s`; a restored copy does so only if
 it is very recent.
 """
@@ -37,7 +37,9 @@ def watermark_at_start(alive: ChainTime | None, now: ChainTime, trusted_s: int) 
     return ChainTime(now + 1)
 
 
-async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s: int = 0) -> None:
+async def check_journal_freshness(
+    chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s: int = 0
+) -> None:
     """Run the journal freshness check, which must precede all signing. Retries while the chain or signer is
     unavailable.
 
@@ -47,13 +49,13 @@ async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s
     async for attempt in AsyncRetrying(
         retry=retry_if_exception_type((ChainError, SignerError)),
         wait=wait_exponential(RETRY_S, RETRY_CEILING_S),
-        before_sleep=_tell,
+        before_sleep=_log_retry,
     ):
         with attempt:
-            now = await _time_of(chain)
+            now = await _read_chain_time(chain)
             if head_age_s:
                 now = ChainTime(max(now, min(int(chain.clock()), now + head_age_s)))
-            if await asyncio.to_thread(signer.vouch, now, trusted_s):
+            if await asyncio.to_thread(signer.check_freshness, now, trusted_s):
                 reason = Reason.BELOW_WATERMARK
                 log.warning(
                     "attempts that have begun already are not signed, except as the journal says",
@@ -63,7 +65,7 @@ async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s
                 )
 
 
-async def stay_alive(
+async def run_heartbeat(
     chain: Chain, signer: OperatorSigner, read_every_s: float = 0.0
 ) -> AsyncGenerator[SignerError | None, None]:
     """Write journal heartbeats forever. Yield None after each success, and the error after each signer failure.
@@ -76,12 +78,14 @@ async def stay_alive(
     logged_reason: Reason | None = None
     block_time, read_at = 0, float("-inf")
     while True:
-        await asyncio.sleep(NOTE_S)
+        await asyncio.sleep(HEARTBEAT_INTERVAL_S)
         try:
             if loop_time() - read_at >= read_every_s:
-                block_time = await _time_of(chain)
+                block_time = await _read_chain_time(chain)
                 read_at = loop_time()
-            await asyncio.to_thread(signer.stay_alive, ChainTime(block_time + int(loop_time() - read_at)))
+            await asyncio.to_thread(
+                signer.record_heartbeat, ChainTime(block_time + int(loop_time() - read_at))
+            )
         except (ChainError, SignerError) as error:
             reason = error.reason
             if reason is not logged_reason:
@@ -94,17 +98,17 @@ async def stay_alive(
             yield None
 
 
-async def _time_of(chain: Chain) -> ChainTime:
+async def _read_chain_time(chain: Chain) -> ChainTime:
     """Return the head block's timestamp. Reject a time far in the future: the journal's times never decrease."""
     now = (await chain.head()).timestamp
     ahead_s = now - time.time()
-    if ahead_s > AHEAD_S:
+    if ahead_s > MAX_CLOCK_SKEW_S:
         detail = f"The latest block's timestamp, {now}, is {ahead_s:.0f} s ahead of this machine's clock."
         raise ChainError(Reason.CLOCK_WRONG, detail)
     return now
 
 
-def _tell(state: RetryCallState) -> None:
+def _log_retry(state: RetryCallState) -> None:
     error = state.outcome.exception() if state.outcome is not None else None
     if isinstance(error, HourglassError):
         log.warning("waiting before anything is signed", reason=error.reason.code, detail=error.detail)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 import structlog
 
-PASSED_ON = (
+INHERITED_VARIABLES = (
     "PATH",
     "HOME",
     "LANG",
@@ -25,20 +25,20 @@ PASSED_ON = (
 """Environment variables that child processes inherit from the agent. All others must be set in the agent's
 configuration.
 """
-LAST_WORDS_S = 1.0
+OUTPUT_DRAIN_TIMEOUT_S = 1.0
 """Time allowed for logging a process's remaining output after it exits."""
-TURN_S = 0.01
+YIELD_INTERVAL_S = 0.01
 """Maximum time spent logging lines before yielding to the event loop."""
 
 log = structlog.get_logger(__name__)
 
 
-def environment_with(configured: Mapping[str, str]) -> dict[str, str]:
+def child_environment(configured: Mapping[str, str]) -> dict[str, str]:
     """Return the full environment of a child process: the inherited variables plus the configured ones."""
-    return {name: os.environ[name] for name in PASSED_ON if name in os.environ} | dict(configured)
+    return {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ} | dict(configured)
 
 
-async def reader_of(descriptor: int) -> tuple[asyncio.StreamReader, asyncio.ReadTransport]:
+async def open_pipe_reader(descriptor: int) -> tuple[asyncio.StreamReader, asyncio.ReadTransport]:
     """Wrap a pipe's read end in a stream reader. Closing the transport closes the descriptor."""
     reader = asyncio.StreamReader()
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(
@@ -49,7 +49,7 @@ async def reader_of(descriptor: int) -> tuple[asyncio.StreamReader, asyncio.Read
 
 async def log_lines(event: str, descriptor: int) -> None:
     """Log each line read from a pipe until all of its write ends are closed."""
-    reader, transport = await reader_of(descriptor)
+    reader, transport = await open_pipe_reader(descriptor)
     clock = asyncio.get_running_loop().time
     began = clock()
     try:
@@ -58,7 +58,7 @@ async def log_lines(event: str, descriptor: int) -> None:
             if not line:
                 return
             log.info(event, line=line.decode("utf-8", errors="replace").rstrip())
-            if clock() - began > TURN_S:
+            if clock() - began > YIELD_INTERVAL_S:
                 # Reading buffered lines never suspends, and there can be very many, so yield to the event loop.
                 await asyncio.sleep(0)
                 began = clock()
@@ -88,12 +88,12 @@ async def _next_line(reader: asyncio.StreamReader) -> bytes:
 
 async def finish_log(output: asyncio.Task[None]) -> None:
     """Log the remaining output of a process that has exited, then stop the logging task."""
-    await asyncio.wait({output}, timeout=LAST_WORDS_S)
+    await asyncio.wait({output}, timeout=OUTPUT_DRAIN_TIMEOUT_S)
     output.cancel()
     await asyncio.wait({output})
 
 
-def how_it_ended(code: int | None) -> str:
+def describe_exit(code: int | None) -> str:
     """Describe an exit code in a sentence. A negative code means that a signal killed the process."""
     if code is None:
         return ""

@@ -8,33 +8,33 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.performers.avs_process import environment_with, finish_log, how_it_ended, log_lines
+from agent.performers.avs_process import child_environment, describe_exit, finish_log, log_lines
 from agent.performers.config import PerformerConfig
 from agent.performers.end_with_agent import GRACE_S, NOT_STARTED
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
-GUARD = Path(__file__).with_name("end_with_agent.py")
-SIGNALLED = 128
+WRAPPER_SCRIPT = Path(__file__).with_name("end_with_agent.py")
+SIGNAL_EXIT_BASE = 128
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
+class CommandProcess:
     """A running performer process."""
 
     address: str
     process: asyncio.subprocess.Process
 
-    async def ended(self) -> str:
+    async def wait_for_exit(self) -> str:
         """Wait for the process to exit, and return a description of how it exited."""
         code = await self.process.wait()
         if code == NOT_STARTED:
             return "The command could not be started."
-        return how_it_ended(SIGNALLED - code if code > SIGNALLED else code)
+        return describe_exit(SIGNAL_EXIT_BASE - code if code > SIGNAL_EXIT_BASE else code)
 
 
 @asynccontextmanager
-async def launch_command(config: PerformerConfig) -> AsyncIterator[Command]:
+async def launch_command(config: PerformerConfig) -> AsyncIterator[CommandProcess]:
     """Start the performer's command. On exit, terminate the process, and kill it if it outlasts the grace period."""
     if config.address is None:
         raise ConfigError(
@@ -46,22 +46,22 @@ async def launch_command(config: PerformerConfig) -> AsyncIterator[Command]:
         process = await asyncio.create_subprocess_exec(
             sys.executable,
             "-I",
-            str(GUARD),
+            str(WRAPPER_SCRIPT),
             *config.command,
             stdin=asyncio.subprocess.PIPE,
             stdout=output_write_fd,
             stderr=asyncio.subprocess.STDOUT,
-            env=environment_with(config.environment),
+            env=child_environment(config.environment),
         )
     finally:
         os.close(output_write_fd)
     try:
-        yield Command(config.address, process)
+        yield CommandProcess(config.address, process)
     finally:
-        await asyncio.shield(_end(process, output))
+        await asyncio.shield(_terminate(process, output))
 
 
-async def _end(process: asyncio.subprocess.Process, output: asyncio.Task[None]) -> None:
+async def _terminate(process: asyncio.subprocess.Process, output: asyncio.Task[None]) -> None:
     if process.stdin is not None:
         process.stdin.close()
     try:

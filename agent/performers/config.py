@@ -27,7 +27,7 @@ class ContainerConfig(StrictModel):
 
     @field_validator("image")
     @classmethod
-    def _is_one_image(cls, value: str) -> str:
+    def _require_tag_or_digest(cls, value: str) -> str:
         # Given a repository name without a tag, Docker pulls every tag.
         if "@" not in value and ":" not in value.rpartition("/")[2]:
             raise ValueError("add the image's tag or digest")
@@ -65,7 +65,7 @@ class PerformerConfig(StrictModel):
 
     @field_validator("address")
     @classmethod
-    def _has_host_and_port(cls, value: str | None) -> str | None:
+    def _validate_address(cls, value: str | None) -> str | None:
         if value is None:
             return None
         host, _, port = value.rpartition(":")
@@ -74,7 +74,7 @@ class PerformerConfig(StrictModel):
         return value
 
     @model_validator(mode="after")
-    def _is_in_one_place(self) -> "PerformerConfig":
+    def _check_address_or_container(self) -> "PerformerConfig":
         if (self.address is None) == (self.container is None):
             raise ValueError("use either address or container")
         if self.container is not None and (self.command or self.ca_file is not None):

@@ -31,7 +31,7 @@ STOP_GRACE_S = 1
 shutdown.
 """
 NOT_FOUND = 404
-LONGEST_LINE = 64 * 1024
+MAX_LINE_LENGTH = 64 * 1024
 """Maximum number of output characters buffered while waiting for the end of a line."""
 MEBIBYTE = 1024 * 1024
 LOOPBACK = "127.0.0.1"
@@ -46,9 +46,9 @@ class Container:
     address: str
     container: DockerContainer
 
-    async def ended(self) -> str:
+    async def wait_for_exit(self) -> str:
         """Wait for the container to exit, and return a description of how it exited."""
-        with _translated():
+        with _translate_docker_errors():
             code = (await self.container.wait())["StatusCode"]
         with suppress(aiodocker.DockerError):
             if (await self.container.show())["State"]["OOMKilled"]:
@@ -57,7 +57,7 @@ class Container:
 
 
 @dataclass(frozen=True, slots=True)
-class Engine:
+class ContainerLauncher:
     """Launches one operator's performer container on a Docker engine."""
 
     docker: aiodocker.Docker
@@ -69,9 +69,9 @@ class Engine:
         """Start a container, and stop and remove it on exit. Raises HandlerError(PERFORMER_UNREACHABLE)."""
         container = None
         try:
-            with _translated():
+            with _translate_docker_errors():
                 async with asyncio.timeout(PULL_TIMEOUT_S):
-                    if not await _is_stored(self.docker, self.config.image):
+                    if not await _image_exists(self.docker, self.config.image):
                         log.info("the performer's image is pulled", image=self.config.image)
                         await self.docker.images.pull(self.config.image)
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
@@ -136,15 +136,15 @@ class Engine:
 
 
 @asynccontextmanager
-async def open_engine(config: ContainerConfig, operator: Address) -> AsyncIterator[Engine]:
+async def open_engine(config: ContainerConfig, operator: Address) -> AsyncIterator[ContainerLauncher]:
     """Connect to the Docker engine at DOCKER_HOST, or to the local one, and remove this operator's leftover containers.
 
     Raises ConfigError if the engine is unreachable.
     """
     async with connect() as docker:
-        engine = Engine(docker, config, operator)
+        engine = ContainerLauncher(docker, config, operator)
         try:
-            with _translated():
+            with _translate_docker_errors():
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
                     await engine.remove_leftovers()
         except HandlerError as error:
@@ -160,12 +160,12 @@ async def has_image(image: str) -> bool:
     Raises ConfigError or HandlerError(PERFORMER_UNREACHABLE) if no Docker engine is available.
     """
     async with connect() as docker:
-        with _translated():
+        with _translate_docker_errors():
             async with asyncio.timeout(ENGINE_TIMEOUT_S):
-                return await _is_stored(docker, image)
+                return await _image_exists(docker, image)
 
 
-async def _is_stored(docker: aiodocker.Docker, image: str) -> bool:
+async def _image_exists(docker: aiodocker.Docker, image: str) -> bool:
     try:
         await docker.images.inspect(image)
     except aiodocker.DockerError as error:
@@ -186,7 +186,7 @@ def connect() -> aiodocker.Docker:
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
+def _translate_docker_errors() -> Iterator[None]:
     """Convert Docker and connection errors to HandlerError(PERFORMER_UNREACHABLE)."""
     try:
         yield
@@ -222,7 +222,7 @@ async def _log_output(container: DockerContainer) -> None:
     with suppress(aiodocker.DockerError, aiohttp.ClientError):
         async for chunk in container.log(stdout=True, stderr=True, follow=True):
             *lines, rest = (rest + chunk).split("\n")
-            if len(rest) > LONGEST_LINE:
+            if len(rest) > MAX_LINE_LENGTH:
                 # Keep the tail in the buffer, because it may be the start of a secret that must be redacted.
                 part, rest = split_outside_secrets(rest, len(rest) - LOOKAHEAD)
                 lines.append(part)

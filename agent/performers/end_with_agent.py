@@ -17,17 +17,17 @@ NOT_STARTED = 127
 """The exit code that shells use for a command that cannot be run."""
 
 
-def _signal(group: int, signal_number: signal.Signals) -> None:
+def _signal_group(group: int, signal_number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(group, signal_number)
 
 
-def _end_when_let_go(child: "subprocess.Popen[bytes]") -> None:
+def _terminate_on_stdin_close(child: "subprocess.Popen[bytes]") -> None:
     while os.read(sys.stdin.fileno(), 1024):
         pass
-    _signal(child.pid, signal.SIGTERM)
+    _signal_group(child.pid, signal.SIGTERM)
     time.sleep(GRACE_S)
-    _signal(child.pid, signal.SIGKILL)
+    _signal_group(child.pid, signal.SIGKILL)
 
 
 def main(command: list[str]) -> int:
@@ -38,10 +38,10 @@ def main(command: list[str]) -> int:
         sys.stderr.write(f"{command[0]}: {error.strerror}\n")
         return NOT_STARTED
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: _signal(child.pid, signal.SIGTERM))
-    threading.Thread(target=_end_when_let_go, args=(child,), daemon=True).start()
+        signal.signal(number, lambda *_: _signal_group(child.pid, signal.SIGTERM))
+    threading.Thread(target=_terminate_on_stdin_close, args=(child,), daemon=True).start()
     code = child.wait()
-    _signal(child.pid, signal.SIGKILL)
+    _signal_group(child.pid, signal.SIGKILL)
     return code if code >= 0 else 128 - code
 
 

@@ -22,9 +22,9 @@ from google.protobuf.message import Message
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
 from agent.performers.config import PerformerConfig
-from agent.performers.grpc_statuses import failure_of, problem_of, shown
-from agent.performers.port import Work
-from agent.performers.reducing import DefinedReducers
+from agent.performers.grpc_statuses import describe_probe_error, sanitize, to_handler_error
+from agent.performers.port import PerformerCall
+from agent.performers.reducing import BuiltinReducers
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
@@ -41,10 +41,10 @@ MAX_MESSAGE_BYTES = 3 * 1024 * 1024 // 2
 """Maximum message size in each direction: 1.5 MiB, the same limit as in upstream Hourglass."""
 HEALTH_TIMEOUT_S = 2.0
 """Timeout of a health check, the same as in upstream Hourglass."""
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 2.0
-MAX_REPEATS = 5
+INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 2.0
+MAX_RETRIES = 5
 """Maximum retries of an idempotent request. A task that keeps crashing its performer is unlikely to succeed."""
-NOT_UP = "The performer is still starting."
+STILL_STARTING = "The performer is still starting."
 OPTIONS = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
@@ -61,7 +61,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
-class GrpcPerformer(DefinedReducers):
+class GrpcPerformer(BuiltinReducers):
     """A client for one gRPC performer. `open` sends no request, so the performer can start later and restart at any
     time.
     """
@@ -77,10 +77,10 @@ class GrpcPerformer(DefinedReducers):
     """The `StartSync` call in progress, if any."""
     _served_at: float = float("-inf")
     """The event loop time of the last successful health check."""
-    _checking: asyncio.Lock = field(default_factory=asyncio.Lock)
-    _knows_no_health: bool = False
-    _at_work: int = 0
-    _problem: str | None = NOT_UP
+    _probe_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _lacks_health_check: bool = False
+    _calls_in_flight: int = 0
+    _problem: str | None = STILL_STARTING
     """The problem found by the latest health check, or None if the performer was healthy."""
 
     @classmethod
@@ -104,32 +104,32 @@ class GrpcPerformer(DefinedReducers):
         """Close the connection. Calls in flight fail, and new calls wait for the next `connect`."""
         channel, self._channel = self._channel, None
         self.has_served = False
-        self._forget()
+        self._reset_health()
         if channel is not None:
             await channel.close()
 
     @property
-    def is_at_work(self) -> bool:
+    def is_busy(self) -> bool:
         """True if at least one task request is in flight."""
-        return self._at_work > 0
+        return self._calls_in_flight > 0
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Execute a task or phase on the performer, and return the encoded result or observation.
 
         Raises HandlerError with PERFORMER_UNREACHABLE if the request was not sent, or PERFORMER_CRASHED if the
         connection broke after it may have been sent. Other reasons are PERFORMER_WRONG_ANSWER, PERFORMER_UNSUITED,
         TASK_POSES_AS_PHASE, and those of handler failures.
         """
-        if work.is_ahead:
+        if work.is_speculative:
             raise HandlerError(
                 Reason.NOT_AHEAD,
                 "A gRPC performer needs the phase's deadline, which is unknown during speculative execution.",
             )
         deadline = asyncio.get_running_loop().time() + timeout_s
-        request = request_of(work)
-        response = await self._ask(request, deadline)
+        request = build_task_request(work)
+        response = await self._execute_task(request, deadline)
         if response.task_id != request.task_id:
-            response_task_id = shown(bytes(response.task_id).decode("ascii", errors="replace"))
+            response_task_id = sanitize(bytes(response.task_id).decode("ascii", errors="replace"))
             raise HandlerError(
                 Reason.PERFORMER_WRONG_ANSWER,
                 f"The performer's response is for {response_task_id or 'no task'!r}.",
@@ -147,7 +147,7 @@ class GrpcPerformer(DefinedReducers):
 
         Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) for a permanent failure.
         """
-        return NOT_UP if self._channel is None else await self._health(self._channel)
+        return STILL_STARTING if self._channel is None else await self._health(self._channel)
 
     async def probe(self) -> str | None:
         """Run the health check, and `StartSync` if needed. Return None if the performer is serving, or else the
@@ -155,7 +155,7 @@ class GrpcPerformer(DefinedReducers):
 
         Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) for a permanent failure.
         """
-        problem = NOT_UP if self._channel is None else await self._probe(self._channel)
+        problem = STILL_STARTING if self._channel is None else await self._probe(self._channel)
         if problem is not None and problem != self._problem:
             log.warning("the performer does not serve", address=self._address, detail=problem)
         if problem is None and self._problem is not None:
@@ -176,62 +176,62 @@ class GrpcPerformer(DefinedReducers):
 
     # ── gRPC calls ────────────────────────────────────────────────────────────────────────────────────
 
-    async def _ask(self, request: TaskRequest, deadline: float) -> TaskResponse:
+    async def _execute_task(self, request: TaskRequest, deadline: float) -> TaskResponse:
         loop, retries = asyncio.get_running_loop(), 0
         while True:
-            channel = await self._serving(deadline)
+            channel = await self._wait_until_serving(deadline)
             remaining_s = deadline - loop.time()
-            self._at_work += 1
+            self._calls_in_flight += 1
             try:
                 response: TaskResponse = await _call(
                     channel, EXECUTE_TASK, request, TaskResponse, remaining_s
                 )
                 return response
             except grpc.aio.AioRpcError as error:
-                failure = failure_of(error)
+                failure = to_handler_error(error)
             except _ChannelClosedError:
                 failure = HandlerError(Reason.PERFORMER_CRASHED, "The connection was closed during the call.")
             finally:
-                self._at_work -= 1
+                self._calls_in_flight -= 1
             if failure.reason is Reason.PERFORMER_CRASHED:
-                self._forget()
-                backoff_s = FIRST_PAUSE_S * 2**retries
-                if self.config.idempotent and retries < MAX_REPEATS and loop.time() + backoff_s < deadline:
+                self._reset_health()
+                backoff_s = INITIAL_BACKOFF_S * 2**retries
+                if self.config.idempotent and retries < MAX_RETRIES and loop.time() + backoff_s < deadline:
                     log.warning("the performer is asked once more", detail=failure.detail)
                     await asyncio.sleep(backoff_s)
                     retries += 1
                     continue
             raise failure
 
-    async def _serving(self, deadline: float) -> grpc.aio.Channel:
+    async def _wait_until_serving(self, deadline: float) -> grpc.aio.Channel:
         """Wait until the performer is serving, and return the channel. Raises HandlerError(PERFORMER_UNREACHABLE) on
         timeout.
         """
         loop = asyncio.get_running_loop()
         deadline = min(deadline, loop.time() + self.config.patience_s)
-        backoff_s = FIRST_PAUSE_S
+        backoff_s = INITIAL_BACKOFF_S
         try:
-            async with asyncio.timeout_at(deadline), self._checking:
+            async with asyncio.timeout_at(deadline), self._probe_lock:
                 while True:
-                    if self._channel is not None and self._is_fresh(self._channel):
+                    if self._channel is not None and self._is_recently_healthy(self._channel):
                         return self._channel
                     if await self.probe() is None and self._channel is not None:
                         return self._channel
                     if loop.time() + backoff_s >= deadline:
                         break
                     await asyncio.sleep(backoff_s)
-                    backoff_s = min(2 * backoff_s, LONGEST_PAUSE_S)
+                    backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
         except TimeoutError:
             pass
         where = self._address or "The container"
-        raise HandlerError(Reason.PERFORMER_UNREACHABLE, f"{where}: {self._problem or NOT_UP}")
+        raise HandlerError(Reason.PERFORMER_UNREACHABLE, f"{where}: {self._problem or STILL_STARTING}")
 
-    def _is_fresh(self, channel: grpc.aio.Channel) -> bool:
+    def _is_recently_healthy(self, channel: grpc.aio.Channel) -> bool:
         age_s = asyncio.get_running_loop().time() - self._served_at
         connected = channel.get_state() is grpc.ChannelConnectivity.READY
         return connected and self._synced and age_s < self.config.health_interval_s
 
-    def _forget(self) -> None:
+    def _reset_health(self) -> None:
         self._synced, self._served_at = False, float("-inf")
 
     async def _health(self, channel: grpc.aio.Channel) -> str | None:
@@ -242,13 +242,13 @@ class GrpcPerformer(DefinedReducers):
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 # The server is reachable and speaks gRPC. Upstream performers always report SERVING, so little is lost.
-                if not self._knows_no_health:
+                if not self._lacks_health_check:
                     log.warning("the performer has no health check; it is used nevertheless")
-                self._knows_no_health = True
+                self._lacks_health_check = True
                 return None
-            return problem_of(error)
+            return describe_probe_error(error)
         except _ChannelClosedError:
-            return NOT_UP
+            return STILL_STARTING
         if response.status != HealthCheckResponse.SERVING:
             states = {number: name for name, number in HealthCheckResponse.ServingStatus.items()}
             return f"The performer's health check returned {states.get(response.status, response.status)}."
@@ -266,16 +266,16 @@ class GrpcPerformer(DefinedReducers):
             await _call(channel, START_SYNC, StartSyncRequest(), StartSyncResponse, timeout_s)
         except grpc.aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                return problem_of(error)
+                return describe_probe_error(error)
         except _ChannelClosedError:
-            return NOT_UP
+            return STILL_STARTING
         finally:
             self._starting = None
         self._synced = channel is self._channel
         return None
 
 
-def request_of(work: Work) -> TaskRequest:
+def build_task_request(work: PerformerCall) -> TaskRequest:
     """Build the gRPC request for a task or phase. Raises HandlerError(TASK_POSES_AS_PHASE)."""
     if work.kind is ContractKind.TASK:
         if is_phase(work.payload):
@@ -286,7 +286,7 @@ def request_of(work: Work) -> TaskRequest:
     return TaskRequest(task_id=task_id(phase_task_id), payload=phase.encode())
 
 
-def payload_fields(source: Work | PhasePayload) -> dict[str, Any]:
+def payload_fields(source: PerformerCall | PhasePayload) -> dict[str, Any]:
     """Extract the fields of `PhasePayload` from a payload or a performer call, which share these field names."""
     return {payload_field.name: getattr(source, payload_field.name) for payload_field in fields(PhasePayload)}
 

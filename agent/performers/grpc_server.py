@@ -12,7 +12,7 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from agent.performers.grpc import MAX_MESSAGE_BYTES, SERVICE, payload_fields
 from agent.performers.grpc_statuses import REASON_KEY
-from agent.performers.port import Performer, Work
+from agent.performers.port import Performer, PerformerCall
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
@@ -30,7 +30,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phase_payload import PhasePayload, UnsupportedVersionError, is_phase, task_id
 from hourglass.workflow.phases import PhaseType
 
-STATUS = {
+STATUS_BY_REASON = {
     Reason.UNKNOWN_WORKFLOW: grpc.StatusCode.NOT_FOUND,
     Reason.HANDLER_TIMED_OUT: grpc.StatusCode.DEADLINE_EXCEEDED,
     Reason.HANDLER_WRONG_TYPE: grpc.StatusCode.FAILED_PRECONDITION,
@@ -41,7 +41,7 @@ STATUS = {
 """The gRPC status for each failure reason. These avoid the codes that upstream Hourglass retries (UNAVAILABLE,
 INTERNAL, RESOURCE_EXHAUSTED), because a retry would not help.
 """
-OTHERWISE = grpc.StatusCode.UNKNOWN
+DEFAULT_STATUS = grpc.StatusCode.UNKNOWN
 OPTIONS = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
@@ -64,8 +64,8 @@ async def serving(
     """
     server = grpc.aio.server(options=OPTIONS)
     methods = {
-        "ExecuteTask": _method(partial(_execute_task, performer, timeout_s), TaskRequest),
-        "StartSync": _method(_start_sync, StartSyncRequest),
+        "ExecuteTask": _unary_handler(partial(_execute_task, performer, timeout_s), TaskRequest),
+        "StartSync": _unary_handler(_start_sync, StartSyncRequest),
     }
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, methods)])
     state = health.aio.HealthServicer()
@@ -90,15 +90,15 @@ async def _execute_task(
     remaining_s = cast("float | None", context.time_remaining())
     timeout_s = max_timeout_s if remaining_s is None else min(max_timeout_s, remaining_s)
     try:
-        work = work_of(request)
+        work = parse_task_request(request)
         result = require_no_secret(await performer.perform(work, timeout_s), work.public_inputs)
     except UnsupportedVersionError as error:
-        await _refuse(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
+        await _abort(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
     except ValueError as error:
         await context.abort(grpc.StatusCode.INVALID_ARGUMENT, f"{error}.")
     except HandlerError as error:
         log.warning(error.reason.summary, reason=error.reason.code, detail=error.detail)
-        await _refuse(context, STATUS.get(error.reason, OTHERWISE), error.reason, error.detail)
+        await _abort(context, STATUS_BY_REASON.get(error.reason, DEFAULT_STATUS), error.reason, error.detail)
     return TaskResponse(task_id=request.task_id, result=result)
 
 
@@ -106,7 +106,7 @@ async def _start_sync(request: StartSyncRequest, context: Context) -> StartSyncR
     return StartSyncResponse()
 
 
-def work_of(request: TaskRequest) -> Work:
+def parse_task_request(request: TaskRequest) -> PerformerCall:
     """Convert a gRPC request to a performer call. Raises ValueError if the request is malformed.
 
     A TaskMailbox task request carries no operator or deadline, so the zero address and 0 are used.
@@ -119,8 +119,8 @@ def work_of(request: TaskRequest) -> Work:
     if task_id(digest) != raw_task_id.lower() or len(digest) != WORD_BYTES:
         raise ValueError("the task id must be 0x followed by 32 bytes in hexadecimal")
     if is_phase(payload):
-        return Work(**payload_fields(PhasePayload.decode(payload)))
-    return Work(
+        return PerformerCall(**payload_fields(PhasePayload.decode(payload)))
+    return PerformerCall(
         definition_hash=bytes(WORD_BYTES),
         execution_id=ExecutionId(digest),
         phase_index=PhaseIndex(0),
@@ -138,12 +138,12 @@ def work_of(request: TaskRequest) -> Work:
     )
 
 
-async def _refuse(context: Context, code: grpc.StatusCode, reason: Reason, detail: str) -> NoReturn:
+async def _abort(context: Context, code: grpc.StatusCode, reason: Reason, detail: str) -> NoReturn:
     context.set_trailing_metadata(((REASON_KEY, reason.code),))
     await context.abort(code, f"{reason.summary} {redact(detail)}".strip())
 
 
-def _method(
+def _unary_handler(
     call: Callable[[Any, Any], Awaitable[Message]], request: Any
 ) -> "grpc.RpcMethodHandler[Any, Any]":
     return grpc.unary_unary_rpc_method_handler(

@@ -8,7 +8,7 @@ from hourglass.secrets.redaction import truncate
 
 REASON_KEY = "hourglass-reason"
 """The trailing metadata key in which this project's gRPC server sends a reason code from `hourglass.reasons`."""
-SAID_BY_PERFORMERS = frozenset(
+PERFORMER_REASONS = frozenset(
     {
         Reason.UNKNOWN_WORKFLOW,
         Reason.HANDLER_FAILED,
@@ -20,26 +20,26 @@ SAID_BY_PERFORMERS = frozenset(
         Reason.PERFORMER_UNSUITED,
     }
 )
-SHOWN_CHARACTERS = 2_000
+MAX_MESSAGE_LENGTH = 2_000
 
 
-def problem_of(error: grpc.aio.AioRpcError) -> str:
+def describe_probe_error(error: grpc.aio.AioRpcError) -> str:
     """Describe a failed health check or StartSync call. Raises HandlerError(PERFORMER_UNSUITED) if access is denied."""
     match error.code():
         case grpc.StatusCode.UNAUTHENTICATED | grpc.StatusCode.PERMISSION_DENIED:
-            raise failure_of(error) from None
+            raise to_handler_error(error) from None
         case code:
-            return f"{code.name}, {shown(error.details() or '')}"
+            return f"{code.name}, {sanitize(error.details() or '')}"
 
 
-def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
+def to_handler_error(error: grpc.aio.AioRpcError) -> HandlerError:
     """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can quote the request."""
     code, message = error.code(), error.details() or ""
-    detail = f"{code.name}, {shown(message)}"
+    detail = f"{code.name}, {sanitize(message)}"
     for key, value in error.trailing_metadata() or ():
         reason = reason_by_code(str(value)) if key == REASON_KEY else None
-        if reason in SAID_BY_PERFORMERS and reason is not None:
-            return HandlerError(reason, shown(message))
+        if reason in PERFORMER_REASONS and reason is not None:
+            return HandlerError(reason, sanitize(message))
     match code:
         case grpc.StatusCode.UNAVAILABLE:
             return HandlerError(
@@ -59,6 +59,6 @@ def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
             return HandlerError(Reason.HANDLER_FAILED, detail)
 
 
-def shown(text: str) -> str:
+def sanitize(text: str) -> str:
     """Return a foreign process's text without known secrets, and short enough for a log."""
-    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
+    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, MAX_MESSAGE_LENGTH))

@@ -8,7 +8,7 @@ from pathlib import Path
 from agent.config import AgentConfig
 from agent.performers.code_files import CodeFiles
 from agent.performers.config import PerformerConfig
-from agent.performers.port import Performer, Reduction, Work
+from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError
@@ -32,11 +32,11 @@ async def open_performer(
     async with AsyncExitStack() as stack:
         grpc_performer = None
         if config.performer is not None:
-            grpc_performer = await stack.enter_async_context(_open_foreign(config.performer, operator))
+            grpc_performer = await stack.enter_async_context(_open_grpc_performer(config.performer, operator))
         pythons = await stack.enter_async_context(
             open_workflows(config.workflows, config.handler_environment)
         )
-        with_task_handler = [python for python in pythons if python.answers_tasks]
+        with_task_handler = [python for python in pythons if python.has_task_handler]
         if grpc_performer is not None and with_task_handler:
             raise ConfigError(
                 Reason.INVALID_CONFIG,
@@ -55,8 +55,8 @@ async def open_performer(
             if python is not performer:
                 performer = RoutingPerformer(python, performer)
         if files is not None:
-            files.takes_anything = grpc_performer is not None
-            await stack.enter_async_context(files.following(pythons))
+            files.serves_any_definition = grpc_performer is not None
+            await stack.enter_async_context(files.watching(pythons))
         yield performer
 
 
@@ -70,11 +70,13 @@ async def open_workflows(
     run each other's code.
     """
     async with AsyncExitStack() as stack:
-        starting = [PythonPerformer.start(folder_specs, environment) for folder_specs in _by_folder(specs)]
+        starting = [
+            PythonPerformer.start(folder_specs, environment) for folder_specs in _group_by_folder(specs)
+        ]
         yield tuple([await stack.enter_async_context(context) for context in starting])
 
 
-def _by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
+def _group_by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
     folders: dict[Path | None, list[str]] = {}
     for spec in specs:
         where = spec.rpartition(":")[0] or spec
@@ -84,16 +86,16 @@ def _by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
 
 
 @asynccontextmanager
-async def _open_foreign(config: PerformerConfig, operator: Address) -> AsyncIterator[Performer]:
+async def _open_grpc_performer(config: PerformerConfig, operator: Address) -> AsyncIterator[Performer]:
     try:
         from agent.performers.grpc import GrpcPerformer
-        from agent.performers.restarts import launcher_of, supervised
+        from agent.performers.restarts import open_launcher, supervised
     except ImportError as error:
         detail = f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
     async with GrpcPerformer.open(config) as performer:
         if config.command or config.container is not None:
-            async with launcher_of(config, operator) as launch, supervised(launch, performer, config):
+            async with open_launcher(config, operator) as launch, supervised(launch, performer, config):
                 yield performer
         else:
             yield performer
@@ -108,26 +110,26 @@ class RoutingPerformer:
     """
 
     python: PythonPerformer
-    foreign: Performer
+    fallback: Performer
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler on the performer responsible for the phase or task."""
         return await self._performer_for(work).perform(work, timeout_s)
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the `watch` function on the performer responsible for the phase."""
         return await self._performer_for(work).watch(work, timeout_s)
 
-    def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
+    def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval from the performer responsible for the phase."""
-        return self._by_definition(definition).look_every_s(definition, phase_index)
+        return self._by_definition(definition).poll_interval_s(definition, phase_index)
 
-    async def condition(self, work: Work, timeout_s: float) -> Condition:
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Compute the condition on the performer responsible for the phase."""
         return await self._performer_for(work).condition(work, timeout_s)
 
     async def first_accepted(
-        self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Run the event filter on the performer responsible for the phase."""
         return await self._performer_for(work).first_accepted(work, filter_index, events, timeout_s)
@@ -136,8 +138,8 @@ class RoutingPerformer:
         """Run the reducer on the performer responsible for the phase."""
         return await self._by_definition(reduction.definition_hash).reduce(reduction, timeout_s)
 
-    def _performer_for(self, work: Work) -> Performer:
-        return self.foreign if work.kind is ContractKind.TASK else self._by_definition(work.definition_hash)
+    def _performer_for(self, work: PerformerCall) -> Performer:
+        return self.fallback if work.kind is ContractKind.TASK else self._by_definition(work.definition_hash)
 
     def _by_definition(self, definition: bytes) -> Performer:
-        return self.python if definition in self.python.definition_hashes else self.foreign
+        return self.python if definition in self.python.definition_hashes else self.fallback

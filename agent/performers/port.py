@@ -21,7 +21,7 @@ from hourglass.workflow.trigger_conditions import Condition
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class PerformerCall:
     """All inputs of one handler call."""
 
     definition_hash: bytes
@@ -46,7 +46,7 @@ class Work:
     """The event that satisfied the phase's trigger condition."""
     chain: ChainReader | None = field(default=None, repr=False, compare=False)
     """The reader through which Python handlers access the chain."""
-    is_ahead: bool = False
+    is_speculative: bool = False
     """True during speculative execution. Code that needs chain reads or the deadline must wait until the phase starts.
     """
 
@@ -81,19 +81,19 @@ class Performer(Protocol):
     HANDLER_WRONG_TYPE, NOT_AHEAD, REDUCER_FAILED, PERFORMER_CRASHED, or an implementation-specific reason.
     """
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of a phase or task and return its encoded value. For a tick, the value is a `TickValue`."""
         ...
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function and return its value or approvals, or None if the phase has no `watch`."""
         ...
 
-    def look_every_s(self, definition_hash: bytes, phase_index: PhaseIndex) -> int | None:
+    def poll_interval_s(self, definition_hash: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
         ...
 
-    async def condition(self, work: Work, timeout_s: float) -> Condition:
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the workflow code that computes the phase's condition, for a definition that delegates it to code.
 
         Raises HandlerError(INVALID_DEFINITION) if the code returns an invalid or unsatisfiable condition.
@@ -101,7 +101,7 @@ class Performer(Protocol):
         ...
 
     async def first_accepted(
-        self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event accepted by the `where` filter at `filter_index`, or None."""
         ...

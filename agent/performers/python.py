@@ -16,12 +16,12 @@ from typing import Any
 
 import structlog
 
-from agent.performers.port import Reduction, Work
+from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python_process import PythonProcess, start_process
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.runtime.timeouts import TimeLimits
+from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.redaction import redact, truncate
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
@@ -47,7 +47,7 @@ class PythonPerformer:
     specs: tuple[str, ...]
     environment: Mapping[str, str]
     _tasks: asyncio.TaskGroup
-    _places: dict[bytes, int | None] = field(default_factory=dict)
+    _workflow_indices: dict[bytes, int | None] = field(default_factory=dict)
     """The worker's workflow index for each definition hash. None if a reload or restart no longer provides the
     definition.
     """
@@ -57,16 +57,16 @@ class PythonPerformer:
     """The source file hashes from the most recent load attempt, which may have failed."""
     definitions: dict[str, bytes] = field(default_factory=dict)
     """The definition hash of each workflow spec. Workflows that have only a task handler are omitted."""
-    _look_every_s: dict[tuple[bytes, int], int] = field(default_factory=dict)
+    _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
     """The condition polling intervals that workflows specify, by definition hash and phase index."""
-    _task_place: int | None = None
+    _task_workflow_index: int | None = None
     """The index of the workflow that handles TaskMailbox tasks, if any."""
     _worker: PythonProcess | None = None
-    _finishing: set[PythonProcess] = field(default_factory=set)
+    _draining: set[PythonProcess] = field(default_factory=set)
     """Workers with outdated code that are still finishing calls after a reload."""
     _starting: asyncio.Task[PythonProcess | ConfigError] | None = None
     _ids: Iterator[int] = field(default_factory=count)
-    _time_limits: TimeLimits = field(default_factory=TimeLimits)
+    _time_limits: SharedTimeouts = field(default_factory=SharedTimeouts)
 
     @classmethod
     @asynccontextmanager
@@ -86,46 +86,48 @@ class PythonPerformer:
             finally:
                 if performer._starting is not None:
                     performer._starting.cancel()
-                for worker in (*performer._finishing, performer._worker):
+                for worker in (*performer._draining, performer._worker):
                     if worker is not None:
-                        await worker.end()
+                        await worker.close()
 
     @property
     def definition_hashes(self) -> frozenset[bytes]:
         """The hashes of all workflow definitions that this performer has loaded."""
-        return frozenset(self._places)
+        return frozenset(self._workflow_indices)
 
     @property
-    def answers_tasks(self) -> bool:
+    def has_task_handler(self) -> bool:
         """True if one of the workflows has a handler for TaskMailbox tasks."""
-        return self._task_place is not None
+        return self._task_workflow_index is not None
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of a phase or task and return its encoded value."""
         kind = "task" if work.kind is ContractKind.TASK else "perform"
-        value: bytes = await self._ask_about(work, timeout_s, kind=kind)
+        value: bytes = await self._request_for_call(work, timeout_s, kind=kind)
         return value
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, if it has one."""
-        seen: list[bytes] | None = await self._ask_about(work, timeout_s, kind="watch")
+        seen: list[bytes] | None = await self._request_for_call(work, timeout_s, kind="watch")
         return seen
 
-    def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
+    def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval from the loaded workflow, or None."""
-        return self._look_every_s.get((definition, phase_index))
+        return self._poll_intervals.get((definition, phase_index))
 
-    async def condition(self, work: Work, timeout_s: float) -> Condition:
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        encoded, indices = await self._ask_about(work, timeout_s, kind="condition")
+        encoded, indices = await self._request_for_call(work, timeout_s, kind="condition")
         return decode_filtered(encoded, indices, [index for index, _ in work.results])
 
     async def first_accepted(
-        self, work: Work, index: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: PerformerCall, index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
         packed = [pack_event(event) for event in events]
-        accepted: bytes = await self._ask_about(work, timeout_s, kind="accept", place=index, events=packed)
+        accepted: bytes = await self._request_for_call(
+            work, timeout_s, kind="accept", place=index, events=packed
+        )
         return int.from_bytes(accepted, "big") if accepted else None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
@@ -134,44 +136,44 @@ class PythonPerformer:
             "phase": reduction.phase_index,
             "observations": [(value, str(weight)) for value, weight in reduction.observations],
         }
-        value: bytes = await self._ask(reduction.definition_hash, timeout_s, kind="reduce", **request)
+        value: bytes = await self._request(reduction.definition_hash, timeout_s, kind="reduce", **request)
         return value
 
-    def _place(self, definition: bytes | None) -> int:
+    def _workflow_index(self, definition: bytes | None) -> int:
         if definition is None:
-            if self._task_place is None:
+            if self._task_workflow_index is None:
                 raise HandlerError(
                     Reason.UNKNOWN_WORKFLOW, "None of the agent's workflows has a task handler."
                 )
-            return self._task_place
-        index = self._places.get(definition)
+            return self._task_workflow_index
+        index = self._workflow_indices.get(definition)
         if index is None:
             changed = (
                 " The workflow's file has changed since the agent started."
-                if definition in self._places
+                if definition in self._workflow_indices
                 else ""
             )
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition.hex()}.{changed}")
         return index
 
-    async def _ask_about(self, work: Work, timeout_s: float, **request: Any) -> Any:
+    async def _request_for_call(self, work: PerformerCall, timeout_s: float, **request: Any) -> Any:
         definition = work.definition_hash if work.kind is ContractKind.PHASE else None
-        return await self._ask(definition, timeout_s, work.chain, **request, **request_of(work))
+        return await self._request(definition, timeout_s, work.chain, **request, **build_worker_request(work))
 
-    async def _ask(
+    async def _request(
         self, definition: bytes | None, timeout_s: float, reader: ChainReader | None = None, **request: Any
     ) -> Any:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         worker = self._worker
         if worker is None or not worker.alive:
-            worker = await self._started_again(timeout_s)
+            worker = await self._restart_worker(timeout_s)
         # Look up the index only now: a restarted worker reloads the files, which can change the definitions.
-        index = self._place(definition)
+        index = self._workflow_index(definition)
         request_id = next(self._ids)
-        future = worker.ask({"id": request_id, "workflow": index, **request})
+        future = worker.request({"id": request_id, "workflow": index, **request})
         try:
-            with worker.reading(request_id, reader):
+            with worker.serving_reads(request_id, reader):
                 response = await self._time_limits.wait(future, deadline - loop.time())
         except TimeoutError as error:
             await self._cancel(worker, request_id)
@@ -186,10 +188,10 @@ class PythonPerformer:
         if "value" in response:
             return response["value"]
         raise HandlerError(
-            reason_by_code(response["reason"]) or Reason.HANDLER_FAILED, _shortened(response["detail"])
+            reason_by_code(response["reason"]) or Reason.HANDLER_FAILED, _truncate_error(response["detail"])
         )
 
-    async def _started_again(self, timeout_s: float) -> PythonProcess:
+    async def _restart_worker(self, timeout_s: float) -> PythonProcess:
         try:
             async with asyncio.timeout(timeout_s):
                 worker = await self._start()
@@ -208,7 +210,7 @@ class PythonPerformer:
     async def _cancel(self, worker: PythonProcess, request_id: int) -> None:
         """Cancel one handler call. Kill the worker if it does not confirm the cancellation in time."""
         worker.waiting.pop(request_id, None)
-        confirmed = worker.ask({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
+        confirmed = worker.request({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
         try:
             async with asyncio.timeout(CANCEL_TIMEOUT_S):
                 await confirmed
@@ -220,11 +222,11 @@ class PythonPerformer:
             )
             if self._worker is worker:
                 self._worker = None
-            worker.killed_for = (
+            worker.kill_reason = (
                 "The worker process was killed because another handler hung and could not be cancelled."
             )
             try:
-                await worker.say_where_it_is()
+                await worker.dump_stack()
             finally:
                 worker.kill()
 
@@ -236,14 +238,14 @@ class PythonPerformer:
         old = self._worker
         new = await self._start()
         if old is not None and old is not new and old.alive:
-            self._finishing.add(old)
-            self._tasks.create_task(self._let_finish(old))
+            self._draining.add(old)
+            self._tasks.create_task(self._drain(old))
 
-    async def _let_finish(self, worker: PythonProcess) -> None:
+    async def _drain(self, worker: PythonProcess) -> None:
         while worker.waiting:
             await asyncio.wait([*worker.waiting.values()])
         worker.kill()
-        self._finishing.discard(worker)
+        self._draining.discard(worker)
 
     async def _start(self) -> PythonProcess:
         if self._starting is None:
@@ -258,11 +260,11 @@ class PythonPerformer:
         try:
             worker = await start_process(self.specs, self.environment, self._tasks)
             try:
-                await self._learn(worker)
+                await self._read_handshake(worker)
             except BaseException:
-                await worker.end()
+                await worker.close()
                 raise
-            self._tasks.create_task(worker.hand_out())
+            self._tasks.create_task(worker.dispatch_responses())
             self._worker = worker
             return worker
         except ConfigError as error:
@@ -275,7 +277,7 @@ class PythonPerformer:
         finally:
             self._starting = None
 
-    async def _learn(self, worker: PythonProcess) -> None:
+    async def _read_handshake(self, worker: PythonProcess) -> None:
         """Read the worker's first message, which lists the loaded workflows. Raises ConfigError if loading failed."""
         failure_text = "the worker process exited while loading"
         try:
@@ -298,14 +300,14 @@ class PythonPerformer:
             raise ConfigError(
                 Reason.UNKNOWN_NAME, f"Only one task handler is allowed, but {both} each have one."
             )
-        self._task_place = task_handlers[0] if task_handlers else None
+        self._task_workflow_index = task_handlers[0] if task_handlers else None
         loaded = dict(zip(self.specs, hello["loaded"], strict=True))
         self.definitions = {
             spec: workflow["definition"] for spec, workflow in loaded.items() if workflow["definition"]
         }
         indices = {definition: self.specs.index(spec) for spec, definition in self.definitions.items()}
-        self._places = dict.fromkeys(self._places) | indices
-        self._look_every_s = {
+        self._workflow_indices = dict.fromkeys(self._workflow_indices) | indices
+        self._poll_intervals = {
             (workflow["definition"], phase): seconds
             for workflow in loaded.values()
             for phase, seconds in workflow["look_every"]
@@ -313,7 +315,7 @@ class PythonPerformer:
         self.files = self.files_tried = hello["sources"]
 
 
-def _shortened(detail: str) -> str:
+def _truncate_error(detail: str) -> str:
     """Redact and truncate the worker's error, and keep the file and line at its end."""
     location = CODE_LOCATION.search(detail) if len(detail) > MAX_ERROR_CHARACTERS else None
     if location is None:
@@ -321,7 +323,7 @@ def _shortened(detail: str) -> str:
     return truncate(detail[: location.start()], MAX_ERROR_CHARACTERS) + redact(location[0])
 
 
-def request_of(work: Work) -> dict[str, Any]:
+def build_worker_request(work: PerformerCall) -> dict[str, Any]:
     """Convert a performer call to the request fields that the worker expects."""
     return {
         "phase": work.phase_index,
@@ -335,5 +337,5 @@ def request_of(work: Work) -> dict[str, Any]:
         "deadline": work.deadline,
         "awaited": None if work.awaited is None else pack_event(work.awaited),
         "chain": None if work.chain is None else (work.chain.block, work.chain.time),
-        "ahead": work.is_ahead,
+        "ahead": work.is_speculative,
     }

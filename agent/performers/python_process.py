@@ -13,15 +13,21 @@ from typing import Any, cast
 import msgpack
 import structlog
 
-from agent.performers.avs_process import environment_with, finish_log, how_it_ended, log_lines, reader_of
+from agent.performers.avs_process import (
+    child_environment,
+    describe_exit,
+    finish_log,
+    log_lines,
+    open_pipe_reader,
+)
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReader, ChainSource, answered
+from hourglass.workflow.chain_reads import ChainReader, ChainSource, serve_chain_read
 
 WORKER = Path(__file__).with_name("python_worker.py")
 READ_BYTES = 65_536
 """Bytes read at a time, equal to the default capacity of a pipe."""
-LAST_WORDS_S = 0.1
+STACK_DUMP_WAIT_S = 0.1
 """Time for a stuck worker to dump its stack trace. The dump runs in a signal handler and needs no event loop."""
 
 Message = dict[str, Any]
@@ -35,12 +41,12 @@ class PythonProcess:
     process: asyncio.subprocess.Process
     requests: asyncio.StreamWriter
     answers: asyncio.StreamReader
-    answers_transport: asyncio.ReadTransport
+    responses_transport: asyncio.ReadTransport
     output: asyncio.Task[None]
     waiting: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
     alive: bool = True
     """False once the response pipe has closed, which can happen before the process is reaped."""
-    killed_for: str = ""
+    kill_reason: str = ""
     """The reason why the agent killed the process, if it did."""
     _unsent: list[bytes] = field(default_factory=list)
     _unpacker: msgpack.Unpacker = field(default_factory=lambda: msgpack.Unpacker(max_buffer_size=0))
@@ -56,7 +62,7 @@ class PythonProcess:
             asyncio.get_running_loop().call_soon(self._write)
         self._unsent.append(data)
 
-    def ask(self, request: Message) -> asyncio.Future[Message]:
+    def request(self, request: Message) -> asyncio.Future[Message]:
         """Send a request and return a future for its response."""
         future = self.waiting[request["id"]] = asyncio.get_running_loop().create_future()
         self.send(request)
@@ -80,7 +86,7 @@ class PythonProcess:
             self._unpacker.feed(data)
         return cast("Message", message)
 
-    async def hand_out(self) -> None:
+    async def dispatch_responses(self) -> None:
         """Dispatch the worker's responses and chain reads until it exits, then fail all pending requests."""
         while (message := await self.receive()) is not None:
             if "read" in message:
@@ -91,17 +97,17 @@ class PythonProcess:
                 future.set_result(message)
         self.alive = False
         with suppress(TimeoutError):
-            async with asyncio.timeout(LAST_WORDS_S):
+            async with asyncio.timeout(STACK_DUMP_WAIT_S):
                 await self.process.wait()
-        exit_reason = self.killed_for or how_it_ended(self.process.returncode)
+        exit_reason = self.kill_reason or describe_exit(self.process.returncode)
         for future in self.waiting.values():
             if not future.done():
                 future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, exit_reason))
         self.waiting.clear()
-        await self.end()
+        await self.close()
 
     @contextmanager
-    def reading(self, request: int, chain: ChainReader | None) -> Iterator[None]:
+    def serving_reads(self, request: int, chain: ChainReader | None) -> Iterator[None]:
         """Serve the request's chain reads for the duration of the context. Unfinished reads are cancelled on exit."""
         if chain is not None:
             self._sources[request] = chain.source
@@ -121,18 +127,18 @@ class PythonProcess:
 
     async def _read(self, source: ChainSource, read_request: Message) -> None:
         try:
-            found = await answered(source, read_request["asked"])
+            found = await serve_chain_read(source, read_request["asked"])
         except Exception as error:
             # Always respond, or the handler would wait for this read until it times out.
             log.exception("a handler's read of the chain failed")
             found = {"reason": Reason.HANDLER_FAILED.code, "detail": f"{type(error).__name__} in the agent."}
         self.send({"kind": "read", "read": read_request["read"], "answer": found})
 
-    async def say_where_it_is(self) -> None:
+    async def dump_stack(self) -> None:
         """Signal the worker to print its current stack trace to its output."""
         with suppress(ProcessLookupError):
             self.process.send_signal(signal.SIGUSR1)
-            await asyncio.sleep(LAST_WORDS_S)
+            await asyncio.sleep(STACK_DUMP_WAIT_S)
 
     def kill(self) -> None:
         """Kill the worker's process group, including any subprocesses of handlers, which would keep the output pipe
@@ -141,12 +147,12 @@ class PythonProcess:
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
 
-    async def end(self) -> None:
+    async def close(self) -> None:
         """Kill the worker if it is still running, and close its pipes."""
         self.kill()
         await self.process.wait()
         self.requests.close()
-        self.answers_transport.close()
+        self.responses_transport.close()
         await finish_log(self.output)
 
 
@@ -170,7 +176,7 @@ async def start_process(
             pass_fds=(worker_read_fd, worker_write_fd),
             # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
-            env=environment_with(environment),
+            env=child_environment(environment),
         )
     except BaseException:
         os.close(agent_read_fd)
@@ -182,7 +188,9 @@ async def start_process(
         os.close(worker_write_fd)
         os.close(output_write_fd)
     output = tasks.create_task(log_lines("handler", output_read_fd))
-    return PythonProcess(process, await _writer(agent_write_fd), *await reader_of(agent_read_fd), output)
+    return PythonProcess(
+        process, await _writer(agent_write_fd), *await open_pipe_reader(agent_read_fd), output
+    )
 
 
 async def _writer(descriptor: int) -> asyncio.StreamWriter:

@@ -28,10 +28,15 @@ import msgpack
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.slots import MAX_TASK_BYTES
 from hourglass.errors import HandlerError, HourglassError
-from hourglass.project.handler_sources import exception_text, mistake, note_sources, variable_hint
+from hourglass.project.handler_sources import (
+    describe_load_error,
+    exception_text,
+    track_source_hashes,
+    variable_hint,
+)
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
-from hourglass.workflow.authored_phase import LatestConditions, condition_from_code
+from hourglass.workflow.authored_phase import ConditionCache, evaluate_when
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import (
     ChainReader,
@@ -40,8 +45,8 @@ from hourglass.workflow.chain_reads import (
     RemoteChainSource,
     unpack_event,
 )
-from hourglass.workflow.compiling import check_given
-from hourglass.workflow.context import Context, ContextAhead, EarlyStop, TaskContext
+from hourglass.workflow.compiling import validate_dynamic_condition
+from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue, decode_observations
@@ -58,17 +63,17 @@ all other phases.
 """
 GRACE_S = 1.0
 """Time that handlers get to clean up after the agent exits."""
-MAX_WORDS = 20_000
+MAX_ERROR_LENGTH = 20_000
 """Maximum length of an exception message sent to the agent. Only the agent can redact secrets, so this exceeds the
 agent's own limit by more than `redaction.LOOKAHEAD`: a secret that is cut here lies in the part that the agent drops.
 """
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
-GIVEN = LatestConditions()
+CONDITION_CACHE = ConditionCache()
 Message = dict[str, Any]
 
 
-class Threads(ThreadPoolExecutor):
+class HandlerThreadPool(ThreadPoolExecutor):
     """The thread pool behind `asyncio.to_thread`, which tracks threads that outlive their handlers.
 
     Python cannot kill a thread, so a hanging thread stays occupied after its handler is cancelled. Such threads can
@@ -77,24 +82,24 @@ class Threads(ThreadPoolExecutor):
 
     def __init__(self) -> None:
         super().__init__(THREADS)
-        self._for: dict[Future[Any], asyncio.Task[Any] | None] = {}
+        self._owners: dict[Future[Any], asyncio.Task[Any] | None] = {}
 
     def submit(self, call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Submit a call, and record which asyncio task submitted it."""
         future = super().submit(call, *args, **kwargs)
         try:
-            self._for[future] = asyncio.current_task()
+            self._owners[future] = asyncio.current_task()
         except RuntimeError:  # called from a thread, not from a handler's task
             return future
-        future.add_done_callback(lambda done: self._for.pop(done, None))
+        future.add_done_callback(lambda done: self._owners.pop(done, None))
         return future
 
     @property
-    def all_lost(self) -> bool:
+    def is_exhausted(self) -> bool:
         """True if every thread is still running a call for a task that has already ended."""
         lost = [
             future
-            for future, task in [*self._for.items()]
+            for future, task in [*self._owners.items()]
             if task is not None and task.done() and future.running()
         ]
         return len(lost) >= self._max_workers
@@ -112,7 +117,7 @@ def describe(workflow: Workflow) -> Message:
 
 
 @contextmanager
-def _told(code: Any) -> Iterator[None]:
+def _as_handler_error(code: Any) -> Iterator[None]:
     """Convert any exception from workflow code to a HandlerError, so that other handlers are unaffected."""
     try:
         yield
@@ -123,7 +128,7 @@ def _told(code: Any) -> Iterator[None]:
         if isinstance(error, ChainReadError):
             raise
         _print_traceback()
-        raise HandlerError(Reason.HANDLER_FAILED, _words(error, code)) from error
+        raise HandlerError(Reason.HANDLER_FAILED, _format_error(error, code)) from error
 
 
 def _print_traceback() -> None:
@@ -132,19 +137,19 @@ def _print_traceback() -> None:
         traceback.print_exc()
 
 
-def _words(error: BaseException, code: Any) -> str:
+def _format_error(error: BaseException, code: Any) -> str:
     """Format an exception with the last line of the author's file in its traceback, for use in a refusal."""
     file = getattr(getattr(code, "__code__", None), "co_filename", "")
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
     location = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
-    return (exception_text(error) + variable_hint(error))[:MAX_WORDS] + location
+    return (exception_text(error) + variable_hint(error))[:MAX_ERROR_LENGTH] + location
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
     """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return one tick's observation."""
     phase = workflow.phases[request["phase"]]
     stop, context = False, _context(workflow, request, chain)
-    with _told(phase.handler):
+    with _as_handler_error(phase.handler):
         try:
             value = await phase.handler(context)
         except EarlyStop as early_stop:
@@ -163,7 +168,7 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
 
 def _require_reads(context: Context) -> None:
     """Re-raise a failed chain read that the code caught. Continuing without it would diverge from other operators."""
-    if isinstance(context, ContextAhead):
+    if isinstance(context, SpeculativeContext):
         if context.wanted:
             raise context.wanted[0]
     elif context.reader is not None and context.reader.failures:
@@ -180,7 +185,7 @@ async def perform_task(workflow: Workflow, request: Message) -> bytes:
         operator=Address(request["operator"]),
         deadline=request["deadline"],
     )
-    with _told(workflow.task_handler):
+    with _as_handler_error(workflow.task_handler):
         value = await workflow.task_handler(context)
     return BYTES.encode(value)
 
@@ -190,7 +195,7 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     phase = workflow.phases[request["phase"]]
     if phase.watch is None:
         return None
-    with _told(phase.watch):
+    with _as_handler_error(phase.watch):
         seen = await phase.watch(_context(workflow, request, chain))
     listed = seen if isinstance(seen, list) else [seen]
     if all(isinstance(item, bytes) for item in listed):
@@ -209,24 +214,26 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
 async def condition(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> Condition:
     """Run the workflow function that computes the phase's condition."""
     phase, context = workflow.phases[request["phase"]], _context(workflow, request, chain)
-    if (known := GIVEN.last(phase, context)) is not None:
+    if (known := CONDITION_CACHE.last(phase, context)) is not None:
         return known
-    with _told(phase.when):
-        given = await condition_from_code(phase, context)
+    with _as_handler_error(phase.when):
+        given = await evaluate_when(phase, context)
     _require_reads(context)
-    return GIVEN.keep(phase, context, check_given(given, phase, workflow.compile()))
+    return CONDITION_CACHE.keep(phase, context, validate_dynamic_condition(given, phase, workflow.compile()))
 
 
-async def accept(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> int | None:
+async def first_accepted_event(
+    workflow: Workflow, request: Message, chain: ChainSource | None = None
+) -> int | None:
     """Return the index of the first event that the condition's `where` filter accepts, or None."""
     wanted = filtered_event(await condition(workflow, request, chain), request["place"])
-    with _told(wanted.where):
+    with _as_handler_error(wanted.where):
         return wanted.first_accepted(map(unpack_event, request["events"]))
 
 
 def _context(workflow: Workflow, request: Message, chain: ChainSource | None) -> Context:
     at = request.get("chain")
-    kind = ContextAhead if request.get("ahead") else Context
+    kind = SpeculativeContext if request.get("ahead") else Context
     return kind(
         workflow_name=workflow.name,
         execution_id=request["execution"],
@@ -254,7 +261,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     try:
         reduced = phase.reducer.reduce(observations)
     except BaseException as error:
-        raise HandlerError(Reason.REDUCER_FAILED, exception_text(error)[:MAX_WORDS]) from error
+        raise HandlerError(Reason.REDUCER_FAILED, exception_text(error)[:MAX_ERROR_LENGTH]) from error
     try:
         encoded: bytes = phase.value_type.encode(reduced)
     except HandlerError as error:
@@ -264,7 +271,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     return encoded
 
 
-async def answer(workflows: list[Workflow], request: Message, chain: ChainSource) -> Message:
+async def handle_request(workflows: list[Workflow], request: Message, chain: ChainSource) -> Message:
     """Handle one request and return its response. Failures become error responses."""
     try:
         workflow = workflows[request["workflow"]]
@@ -276,7 +283,7 @@ async def answer(workflows: list[Workflow], request: Message, chain: ChainSource
             case "condition":
                 value = [*encode_filtered(await condition(workflow, request, chain))]
             case "accept":
-                accepted = await accept(workflow, request, chain)
+                accepted = await first_accepted_event(workflow, request, chain)
                 value = b"" if accepted is None else accepted.to_bytes(EVENT_NUMBER_BYTES, "big")
             case "task":
                 value = await perform_task(workflow, request)
@@ -288,7 +295,7 @@ async def answer(workflows: list[Workflow], request: Message, chain: ChainSource
     except Exception as error:
         # An unexpected value from one handler must not crash the process that other handlers share.
         _print_traceback()
-        detail = f"{type(error).__name__}: {error}"[:MAX_WORDS]
+        detail = f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH]
         return {"id": request["id"], "reason": Reason.HANDLER_FAILED.code, "detail": ascii(detail)}
     return {"id": request["id"], "value": value}
 
@@ -307,7 +314,7 @@ def _check_size(value: bytes | list[bytes] | None) -> None:
 
 async def serve(requests: int, responses: int, specs: list[str]) -> None:
     """Load the workflows, report them to the agent, and handle requests concurrently until the pipe closes."""
-    loop, threads = asyncio.get_running_loop(), Threads()
+    loop, threads = asyncio.get_running_loop(), HandlerThreadPool()
     reads: dict[int, asyncio.Future[Message]] = {}
     numbers = count()
     loop.set_default_executor(threads)
@@ -321,8 +328,8 @@ async def serve(requests: int, responses: int, specs: list[str]) -> None:
             data = data[os.write(responses, data) :]
 
     async def work(request: Message) -> None:
-        response = await answer(workflows, request, RemoteChainSource(partial(ask, request["id"])))
-        _end_without_threads(threads)
+        response = await handle_request(workflows, request, RemoteChainSource(partial(ask, request["id"])))
+        _exit_if_threads_exhausted(threads)
         send(response)
 
     async def ask(request_id: int, read_request: list[Any]) -> Message:
@@ -339,10 +346,10 @@ async def serve(requests: int, responses: int, specs: list[str]) -> None:
         """Confirm a cancellation. Runs one loop iteration later, when it is known whether the handler left a thread
         hanging.
         """
-        _end_without_threads(threads)
+        _exit_if_threads_exhausted(threads)
         send({"id": request_id, "value": None})
 
-    sources = note_sources(specs)
+    sources = track_source_hashes(specs)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
         send({"loaded": [describe(workflow) for workflow in workflows], "sources": sources})
@@ -350,7 +357,7 @@ async def serve(requests: int, responses: int, specs: list[str]) -> None:
         reason = error.reason if isinstance(error, HourglassError) else Reason.CODE_DOES_NOT_LOAD
         if not isinstance(error, HourglassError):
             traceback.print_exc()
-        send({"failed": mistake(error, sources), "reason": reason.code, "sources": sources})
+        send({"failed": describe_load_error(error, sources), "reason": reason.code, "sources": sources})
         return
     async with asyncio.TaskGroup() as group:
         tasks: dict[int, asyncio.Task[None]] = {}
@@ -362,33 +369,33 @@ async def serve(requests: int, responses: int, specs: list[str]) -> None:
             if request["kind"] == "cancel":
                 task = tasks.pop(request["cancelled"], None)
                 if task is not None:
-                    _cancel(task)
+                    _cancel_until_done(task)
                 group.create_task(confirm(request["id"]))
                 continue
             task = group.create_task(work(request))
             tasks[request["id"]] = task
-            task.add_done_callback(partial(_forget, tasks, request["id"], threads))
+            task.add_done_callback(partial(_on_task_done, tasks, request["id"], threads))
         for task in tasks.values():
             task.cancel()
 
 
-def _cancel(task: asyncio.Task[None]) -> None:
+def _cancel_until_done(task: asyncio.Task[None]) -> None:
     """Cancel the task repeatedly until it ends. A handler that catches all exceptions could otherwise run forever."""
     if not task.done():
         task.cancel()
-        task.get_loop().call_later(CANCEL_AGAIN_S, _cancel, task)
+        task.get_loop().call_later(CANCEL_AGAIN_S, _cancel_until_done, task)
 
 
-def _forget(
-    tasks: dict[int, asyncio.Task[None]], request_id: int, threads: Threads, _: asyncio.Task[None]
+def _on_task_done(
+    tasks: dict[int, asyncio.Task[None]], request_id: int, threads: HandlerThreadPool, _: asyncio.Task[None]
 ) -> None:
     tasks.pop(request_id, None)
-    _end_without_threads(threads)
+    _exit_if_threads_exhausted(threads)
 
 
-def _end_without_threads(threads: Threads) -> None:
+def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
     """Kill this process if abandoned calls occupy all threads. The agent starts a new worker for the next request."""
-    if threads.all_lost:
+    if threads.is_exhausted:
         sys.stdout.write(
             "every thread hangs in a blocking call from a cancelled handler: terminating the worker process\n"
         )
@@ -414,7 +421,7 @@ def _run(served: Coroutine[Any, Any, None]) -> None:
         task.result()
 
 
-def _end_with_the_agent(requests: int) -> None:
+def _exit_with_agent(requests: int) -> None:
     """Wait until the agent's end of the pipe closes, then kill this process group after a grace period."""
     pipe = select.poll()
     pipe.register(requests, 0)  # poll reports a hang-up even with an empty event mask
@@ -436,6 +443,6 @@ if __name__ == "__main__":
     # Keep the response pipe from child processes. They would hold it open and hide this process's death from the agent.
     os.register_at_fork(after_in_child=partial(os.dup2, 0, int(sys.argv[2])))
     os.set_inheritable(int(sys.argv[2]), False)
-    threading.Thread(target=_end_with_the_agent, args=(int(sys.argv[1]),), daemon=True).start()
+    threading.Thread(target=_exit_with_agent, args=(int(sys.argv[1]),), daemon=True).start()
     _run(serve(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3:]))
     os.killpg(0, signal.SIGKILL)

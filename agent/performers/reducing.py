@@ -8,7 +8,7 @@ result, whichever performer they use.
 from collections.abc import Sequence
 from typing import Any
 
-from agent.performers.port import Reduction, Work
+from agent.performers.port import PerformerCall, Reduction
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi
@@ -32,7 +32,7 @@ from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.value_codecs import BYTES, INT, TEXT, ValueType
 from hourglass.workflow.votes import weighted_vote
 
-_OF_INTEGERS: tuple[Reducer[Any], ...] = (
+_INTEGER_REDUCERS: tuple[Reducer[Any], ...] = (
     stake_weighted_median,
     median,
     stake_weighted_mean,
@@ -40,34 +40,34 @@ _OF_INTEGERS: tuple[Reducer[Any], ...] = (
     trimmed_mean,
     total,
 )
-_OF_ANY_BYTES: tuple[Reducer[Any], ...] = (identical, majority)
-RULES: dict[str, tuple[Reducer[Any], ValueType[Any]]] = {
-    **{reducer.name: (reducer, INT) for reducer in _OF_INTEGERS},
+_BYTES_REDUCERS: tuple[Reducer[Any], ...] = (identical, majority)
+BUILTIN_REDUCERS: dict[str, tuple[Reducer[Any], ValueType[Any]]] = {
+    **{reducer.name: (reducer, INT) for reducer in _INTEGER_REDUCERS},
     # The encoding is canonical, so comparing bytes is equivalent to comparing values.
-    **{reducer.name: (reducer, BYTES) for reducer in _OF_ANY_BYTES},
+    **{reducer.name: (reducer, BYTES) for reducer in _BYTES_REDUCERS},
     weighted_vote.name: (weighted_vote, TEXT),
 }
 """The supported reducers by their name in a phase's metadata, each with the type of its inputs and result."""
 
 
-class DefinedReducers:
+class BuiltinReducers:
     """A `Performer` base that has no workflow code and provides only the built-in reducers."""
 
     __slots__ = ()
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Raise HandlerError(UNKNOWN_WORKFLOW), because there is no handler to run."""
         raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Phase {work.phase_name!r} needs its author's code.")
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Return None, so that the condition is evaluated from chain state and the first dependency's result."""
         return None
 
-    def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
+    def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return None, because only Python workflows specify a polling interval."""
         return None
 
-    async def condition(self, work: Work, timeout_s: float) -> Condition:
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can compute a condition."""
         raise HandlerError(
             Reason.PERFORMER_UNSUITED,
@@ -76,7 +76,7 @@ class DefinedReducers:
         )
 
     async def first_accepted(
-        self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can filter events."""
         await self.condition(work, timeout_s)
@@ -92,10 +92,10 @@ def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes
 
     Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED).
     """
-    name = _reducer_of(phase)
-    if name not in RULES:
+    name = _reducer_name(phase)
+    if name not in BUILTIN_REDUCERS:
         raise HandlerError(Reason.REDUCER_UNKNOWN, f"Phase {phase.name!r} names {name!r}."[:200])
-    reducer, value_type = RULES[name]
+    reducer, value_type = BUILTIN_REDUCERS[name]
     decoded = decode_observations(observations, phase.phase_type, value_type)
     try:
         return value_type.encode(reducer.reduce(decoded))
@@ -103,7 +103,7 @@ def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes
         raise HandlerError(Reason.REDUCER_FAILED, f"{name}: {error}"[:200]) from error
 
 
-def _reducer_of(phase: PhaseDefinition) -> str:
+def _reducer_name(phase: PhaseDefinition) -> str:
     try:
         if PLANS[phase.phase_type].ticks:
             return decode_continuous(phase.metadata).reducer

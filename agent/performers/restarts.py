@@ -18,7 +18,7 @@ from agent.performers.grpc import GrpcPerformer
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.workflow.identifiers import Address
 
-FIRST_LOOK_S = 0.1
+INITIAL_PROBE_INTERVAL_S = 0.1
 """Initial interval between health checks while the performer is starting."""
 
 log = structlog.get_logger(__name__)
@@ -32,7 +32,7 @@ class StartedPerformer(Protocol):
         """The host:port on which the performer should listen."""
         ...
 
-    async def ended(self) -> str:
+    async def wait_for_exit(self) -> str:
         """Wait for the performer to exit, and return a description of how it exited."""
         ...
 
@@ -48,7 +48,7 @@ async def supervised(
 ) -> AsyncIterator[None]:
     """Keep a performer running and the client connected to it for the duration of the context, then stop it."""
     async with asyncio.TaskGroup() as tasks:
-        supervisor = tasks.create_task(_keep(launch, performer, config))
+        supervisor = tasks.create_task(_supervise(launch, performer, config))
         try:
             yield
         finally:
@@ -56,7 +56,7 @@ async def supervised(
 
 
 @asynccontextmanager
-async def launcher_of(config: PerformerConfig, operator: Address) -> AsyncIterator[Launch]:
+async def open_launcher(config: PerformerConfig, operator: Address) -> AsyncIterator[Launch]:
     """Yield the launcher for the configured command or container. Raises ConfigError if Docker is needed but
     unavailable.
     """
@@ -69,28 +69,32 @@ async def launcher_of(config: PerformerConfig, operator: Address) -> AsyncIterat
         yield engine.launch
 
 
-async def _keep(launch: Launch, performer: GrpcPerformer, config: PerformerConfig) -> None:
-    loop, restarts = asyncio.get_running_loop(), Restarts()
+async def _supervise(launch: Launch, performer: GrpcPerformer, config: PerformerConfig) -> None:
+    loop, restarts = asyncio.get_running_loop(), RestartBackoff()
     while True:
         started_at = loop.time()
         try:
             async with launch() as started:
                 await performer.connect(started.address)
                 log.info("the performer is started", address=started.address)
-                why = await _until_over(started, performer, config)
+                why = await _wait_for_failure(started, performer, config)
         except (HourglassError, OSError) as error:
             # OSError occurs when the user's process or file limit is reached.
             why = str(error)
         await performer.disconnect()
         delay_s = restarts.delay_after(loop.time() - started_at)
-        log.warning("the performer is started again", why=why, in_s=delay_s, times=restarts.in_a_row)
+        log.warning(
+            "the performer is started again", why=why, in_s=delay_s, times=restarts.consecutive_failures
+        )
         await asyncio.sleep(delay_s)
 
 
-async def _until_over(started: StartedPerformer, performer: GrpcPerformer, config: PerformerConfig) -> str:
+async def _wait_for_failure(
+    started: StartedPerformer, performer: GrpcPerformer, config: PerformerConfig
+) -> str:
     """Wait until the performer exits or becomes unhealthy, and return the reason."""
-    ended = asyncio.create_task(started.ended())
-    unhealthy = asyncio.create_task(_until_unhealthy(performer, config))
+    ended = asyncio.create_task(started.wait_for_exit())
+    unhealthy = asyncio.create_task(_wait_until_unhealthy(performer, config))
     try:
         await asyncio.wait({ended, unhealthy}, return_when=asyncio.FIRST_COMPLETED)
         return ended.result() if ended.done() else unhealthy.result()
@@ -100,11 +104,11 @@ async def _until_over(started: StartedPerformer, performer: GrpcPerformer, confi
         await asyncio.wait({ended, unhealthy})
 
 
-async def _until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) -> str:
+async def _wait_until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) -> str:
     """Wait until the performer misses its start timeout or fails too many health checks in a row. Return the reason."""
     loop = asyncio.get_running_loop()
-    until, backoff_s = loop.time() + config.start_timeout_s, FIRST_LOOK_S
-    while (problem := await _problem(performer)) is not None and not performer.has_served:
+    until, backoff_s = loop.time() + config.start_timeout_s, INITIAL_PROBE_INTERVAL_S
+    while (problem := await _probe(performer)) is not None and not performer.has_served:
         if loop.time() >= until:
             return f"The performer did not serve within {config.start_timeout_s:.0f} s: {problem}"
         await asyncio.sleep(backoff_s)
@@ -112,13 +116,13 @@ async def _until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) ->
     failures = 0
     while failures < config.unhealthy_after:
         await asyncio.sleep(config.health_interval_s)
-        problem = await _problem(performer)
+        problem = await _probe(performer)
         # A busy performer may have no thread free for health checks. Calls have deadlines, so this exemption ends.
-        failures = 0 if problem is None or performer.is_at_work else failures + 1
+        failures = 0 if problem is None or performer.is_busy else failures + 1
     return f"{failures} health checks failed in a row: {problem}"
 
 
-async def _problem(performer: GrpcPerformer) -> str | None:
+async def _probe(performer: GrpcPerformer) -> str | None:
     try:
         return await performer.probe()
     except HandlerError as error:
@@ -126,22 +130,22 @@ async def _problem(performer: GrpcPerformer) -> str | None:
 
 
 FIRST_DELAY_S = 2.0
-FACTOR = 2.0
-LONGEST_DELAY_S = 30.0
-SETTLED_AFTER_S = 60.0
+BACKOFF_FACTOR = 2.0
+MAX_DELAY_S = 30.0
+STABLE_AFTER_S = 60.0
 """Uptime after which a performer is considered stable, and the restart backoff is reset."""
 
 
 @dataclass(slots=True)
-class Restarts:
+class RestartBackoff:
     """Computes the exponential backoff between restarts. There is no retry limit."""
 
-    in_a_row: int = 0
+    consecutive_failures: int = 0
 
     def delay_after(self, lived_s: float) -> float:
         """Return the seconds to wait before restarting a performer that ran for `lived_s` seconds."""
-        if lived_s >= SETTLED_AFTER_S:
-            self.in_a_row = 0
-        delay_s = min(FIRST_DELAY_S * FACTOR ** min(self.in_a_row, 16), LONGEST_DELAY_S)
-        self.in_a_row += 1
+        if lived_s >= STABLE_AFTER_S:
+            self.consecutive_failures = 0
+        delay_s = min(FIRST_DELAY_S * BACKOFF_FACTOR ** min(self.consecutive_failures, 16), MAX_DELAY_S)
+        self.consecutive_failures += 1
         return delay_s

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from agent.checks import Identity, Objection, check_membership, unless
+from agent.checks import Identity, Rejection, check_membership, reject_unless
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
@@ -13,7 +13,7 @@ from hourglass.errors import ChainError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import OperatorSetId
 
-ABOUT_TABLES = frozenset(
+TABLE_REASONS = frozenset(
     {Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH, Reason.TABLE_STALE}
 )
 """Error reasons that describe the operator set's table, as opposed to a failure of the RPC endpoint."""
@@ -25,12 +25,12 @@ log = structlog.get_logger(__name__)
 class SetMembership:
     """The operator's last known membership status in each of its operator sets."""
 
-    sets: dict[OperatorSetId, Objection | None] = field(default_factory=dict)
+    sets: dict[OperatorSetId, Rejection | None] = field(default_factory=dict)
     """For each checked operator set, the reason why the operator's signature does not count, or None if it counts."""
-    tables: dict[OperatorSetId, AnyTable | Objection] = field(default_factory=dict)
+    tables: dict[OperatorSetId, AnyTable | Rejection] = field(default_factory=dict)
     """Each operator set's latest operator table, or the reason why no usable table exists."""
 
-    async def look(self, chain: EvmChain, identity: Identity, sets: Iterable[OperatorSetId]) -> None:
+    async def refresh(self, chain: EvmChain, identity: Identity, sets: Iterable[OperatorSetId]) -> None:
         """Read each operator set's latest table, and check it against this operator's address and keys."""
         now = (await chain.head()).timestamp
         for operator_set in sets:
@@ -41,45 +41,45 @@ class SetMembership:
                     table = await chain.operator_table(operator_set, state.reference_timestamp)
                     state = replace(state, table=table)
             except ChainError as error:
-                if error.reason in ABOUT_TABLES:
-                    self.tables[operator_set] = Objection(error.reason, error.detail, error.advice)
+                if error.reason in TABLE_REASONS:
+                    self.tables[operator_set] = Rejection(error.reason, error.detail, error.advice)
             else:
                 if state.is_disabled:
                     detail = (
                         f"The table of operator set {operator_set} is disabled at reference timestamp "
                         f"{state.reference_timestamp}."
                     )
-                    self.tables[operator_set] = Objection(Reason.TABLE_DISABLED, detail)
+                    self.tables[operator_set] = Rejection(Reason.TABLE_DISABLED, detail)
                 elif state.table is None:
                     detail = (
                         f"Operator set {operator_set} has no table: check the AVS address and set number."
                     )
-                    self.tables[operator_set] = Objection(Reason.TABLE_UNAVAILABLE, detail)
+                    self.tables[operator_set] = Rejection(Reason.TABLE_UNAVAILABLE, detail)
                 elif state.fresh_until is not None and state.fresh_until < now:
                     detail = f"The table of operator set {operator_set} is stale, so no phase can start."
-                    self.tables[operator_set] = Objection(Reason.TABLE_STALE, detail)
+                    self.tables[operator_set] = Rejection(Reason.TABLE_STALE, detail)
                 else:
                     self.tables[operator_set] = state.table
-        self.judge(identity)
+        self.evaluate(identity)
 
-    def judge(self, identity: Identity) -> None:
+    def evaluate(self, identity: Identity) -> None:
         """Check the cached operator tables against this operator's address and keys, and log new problems."""
         for operator_set, latest_table in self.tables.items():
             rejection = (
-                latest_table if isinstance(latest_table, Objection) else _objection_to(latest_table, identity)
+                latest_table if isinstance(latest_table, Rejection) else _check_table(latest_table, identity)
             )
             if rejection is not None and self.sets.get(operator_set) != rejection:
                 reason, advice = rejection.reason, rejection.advice or rejection.reason.advice
                 log.warning(reason.summary, reason=reason.code, detail=rejection.detail, advice=advice)
             self.sets[operator_set] = rejection
 
-    async def ask(self) -> None:
+    async def check_ready(self) -> None:
         """Raise HourglassError if the operator's signature counts in none of its operator sets."""
         rejections = [rejection for rejection in self.sets.values() if rejection is not None]
         if rejections and len(rejections) == len(self.sets):
             raise HourglassError(rejections[0].reason, rejections[0].detail)
 
-    def told(self) -> dict[str, str]:
+    def status(self) -> dict[str, str]:
         """Map each operator set to `counts` or to a reason code, for the status API."""
         return {
             str(operator_set): "counts" if rejection is None else rejection.reason.code
@@ -88,21 +88,21 @@ class SetMembership:
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
         """Return the cause of an alert with this label and value, if it concerns operator set membership."""
-        rejections: Mapping[str, Objection | None] = {
+        rejections: Mapping[str, Rejection | None] = {
             str(operator_set): rejection for operator_set, rejection in self.sets.items()
         }
         rejection = rejections.get(value) if label == "operator_set" else None
         return None if rejection is None else HourglassError(rejection.reason, rejection.detail)
 
 
-def _objection_to(table: AnyTable, identity: Identity) -> Objection | None:
+def _check_table(table: AnyTable, identity: Identity) -> Rejection | None:
     rejection = check_membership(table, identity)
     if rejection is not None:
         return rejection
     if identity.public_keys and (table.operator_set, table.curve) not in identity.public_keys:
-        return Objection(Reason.KEY_MISSING, f"Set {table.operator_set} signs with {table.curve.name} keys.")
+        return Rejection(Reason.KEY_MISSING, f"Set {table.operator_set} signs with {table.curve.name} keys.")
     index = table.index_of(identity.operator)
     has_stake = index is not None and any(table.operators[index].weights)
-    return unless(
+    return reject_unless(
         has_stake, Reason.NOT_A_MEMBER, f"{identity.operator} has no stake in set {table.operator_set}."
     )

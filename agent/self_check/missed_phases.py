@@ -14,11 +14,11 @@ from functools import partial
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError
-from hourglass.reasons import NO_NEWS, Fault, Reason, reason_by_code
+from hourglass.reasons import UNINFORMATIVE_REASONS, Fault, Reason, reason_by_code
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Attempt,
@@ -30,19 +30,19 @@ from hourglass.workflow.identifiers import (
 )
 from messages.types import Attestation, Observation, Refusal
 
-IN_A_ROW = 3
+MAX_CONSECUTIVE_MISSES = 3
 """Number of consecutive unsigned phases or ticks that makes the agent not ready. A single miss may be incidental."""
-MAX_ANSWERED = 1_024
+MAX_TRACKED_SLOTS = 1_024
 """Maximum number of slots whose outcome is tracked. It should exceed the number of open slots, so resends do not look
 new.
 """
-MAX_REMEMBERED = 8_192
+MAX_TRACKED_ATTEMPTS = 8_192
 """Maximum number of phase attempts tracked between two polls, enough for more than 100 per second."""
 MAX_BLOCKS = 10_000
 """Maximum number of blocks scanned after an RPC outage. Only the most recent phases matter."""
 
-COUNTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
-PASSES_BY_ITSELF = NO_NEWS | {Reason.BELOW_WATERMARK}
+COUNTED_FAULTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
+TRANSIENT_REASONS = UNINFORMATIVE_REASONS | {Reason.BELOW_WATERMARK}
 
 MACHINE = load_contract("WorkflowStateMachine")
 STARTED = frozenset(map(MACHINE.topic, ("PhaseStarted", "ConditionalTriggerSet")))
@@ -57,23 +57,27 @@ class MissedPhases:
 
     chain: Chain
     _unsigned: BoundedCache[ObservationSlot, Reason | None] = field(
-        default_factory=lambda: BoundedCache(MAX_ANSWERED)
+        default_factory=lambda: BoundedCache(MAX_TRACKED_SLOTS)
     )
     """The reason why each slot was not signed, or None if it was signed. Ordered by first response."""
-    _heard: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
-    _started: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
+    _received: BoundedCache[PhaseAttempt, None] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
+    )
+    _started: BoundedCache[PhaseAttempt, None] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
+    )
     """Uncompleted attempts in this operator's sets for which no message had been received when their start was read."""
     _completed: tuple[PhaseAttempt, ...] = ()
     """Attempts that the latest poll found completed. They count as missed one poll later, since a request may be in
     transit.
     """
-    _next: BlockNumber | None = None
+    _next_block: BlockNumber | None = None
 
-    def heard(self, slot: ObservationSlot | Slot) -> None:
+    def record_message(self, slot: ObservationSlot | Slot) -> None:
         """Record that a message about the slot was received."""
-        self._heard[slot.execution_id, slot.phase_index, slot.attempt] = None
+        self._received[slot.execution_id, slot.phase_index, slot.attempt] = None
 
-    def answered(self, response: Observation | Attestation | Refusal) -> None:
+    def record_response(self, response: Observation | Attestation | Refusal) -> None:
         """Record a response that the agent published."""
         match response:
             case Attestation():
@@ -84,46 +88,52 @@ class MissedPhases:
                     del self._unsigned[response.slot]
             case Refusal():
                 reason = reason_by_code(response.reason_code)
-                if reason is not None and _counts(reason):
-                    self._missed(response.slot, reason)
+                if reason is not None and _counts_as_miss(reason):
+                    self._record_miss(response.slot, reason)
 
-    def _missed(self, slot: ObservationSlot, reason: Reason) -> None:
+    def _record_miss(self, slot: ObservationSlot, reason: Reason) -> None:
         """Record the slot as missed, unless it has already been signed."""
         if self._unsigned.get(slot, reason) is not None:
             self._unsigned[slot] = reason
 
-    async def ask(self) -> None:
+    async def check_ready(self) -> None:
         """Raise HourglassError if the agent missed all of its most recent phases."""
-        latest = list(self._unsigned.values())[-IN_A_ROW:]
+        latest = list(self._unsigned.values())[-MAX_CONSECUTIVE_MISSES:]
         reasons = [reason for reason in latest if reason is not None]
-        if len(reasons) == IN_A_ROW:
-            raise HourglassError(reasons[-1], f"The agent has signed none of its latest {IN_A_ROW} phases.")
+        if len(reasons) == MAX_CONSECUTIVE_MISSES:
+            raise HourglassError(
+                reasons[-1], f"The agent has signed none of its latest {MAX_CONSECUTIVE_MISSES} phases."
+            )
 
-    async def look(self, sets: Collection[OperatorSetId]) -> None:
+    async def poll(self, sets: Collection[OperatorSetId]) -> None:
         """Read the events since the last poll and record missed phases. Raises ChainError."""
         head = (await self.chain.head()).number
-        first = BlockNumber(max(head + 1 if self._next is None else self._next, head - MAX_BLOCKS))
+        first = BlockNumber(
+            max(head + 1 if self._next_block is None else self._next_block, head - MAX_BLOCKS)
+        )
         completed: list[PhaseAttempt] = []
         read = partial(self.chain.logs_matching, self.chain.state_machine, ())
-        async for _, logs in in_ranges(read, first, head):
+        async for _, logs in read_in_ranges(read, first, head):
             for log in logs:
                 # Decoding every event of a busy chain would cost a tenth of the agent's CPU time.
                 if log.topics[0] in STARTED:
-                    if (attempt := _attempt_of(log)) not in self._heard and _set_of(log) in sets:
+                    if (attempt := _attempt_of(log)) not in self._received and _set_of(log) in sets:
                         self._started[attempt] = None
                 elif log.topics[0] == COMPLETED and (attempt := _attempt_of(log)) in self._started:
                     del self._started[attempt]
                     completed.append(attempt)
-        self._next = BlockNumber(max(first, head + 1))
+        self._next_block = BlockNumber(max(first, head + 1))
         for attempt in self._completed:
-            if attempt not in self._heard:
+            if attempt not in self._received:
                 slot = ObservationSlot(self.chain.chain_id, self.chain.state_machine, *attempt, Tick(0))
-                self._missed(slot, Reason.NOT_RECEIVED)
+                self._record_miss(slot, Reason.NOT_RECEIVED)
         self._completed = tuple(completed)
 
 
-def _counts(reason: Reason) -> bool:
-    return reason is Reason.NOT_A_MEMBER or (reason.fault in COUNTS and reason not in PASSES_BY_ITSELF)
+def _counts_as_miss(reason: Reason) -> bool:
+    return reason is Reason.NOT_A_MEMBER or (
+        reason.fault in COUNTED_FAULTS and reason not in TRANSIENT_REASONS
+    )
 
 
 def _attempt_of(log: ChainLog) -> PhaseAttempt:

@@ -17,34 +17,34 @@ from hourglass.reasons import Reason
 
 RETRY_S = 0.5
 RETRY_CEILING_S = 10.0
-IN_A_ROW = 2
+REQUIRED_SIGHTINGS = 2
 """Consecutive polls, a minute apart, needed to report a duplicate. After a reconnect, the server may count this agent
 twice for half a minute.
 """
 
-Count = Callable[[], Awaitable[int]]
+CountSubscribers = Callable[[], Awaitable[int]]
 """Returns the number of subscribers, including this agent if it is subscribed."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
-class OtherAgents:
+class DuplicateAgentDetector:
     """Watches for other processes that consume this agent's requests."""
 
-    are_there: bool = False
+    detected: bool = False
     _sightings: int = 0
 
-    async def until_alone(self, count: Count) -> bool:
+    async def wait_until_alone(self, count: CountSubscribers) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
         found_duplicate, backoff_s = False, RETRY_S
         while True:
             try:
                 if not await count():
-                    self._tell(False)
+                    self._set_detected(False)
                     return found_duplicate
                 found_duplicate = True
-                self._tell(True)
+                self._set_detected(True)
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
                     return found_duplicate  # the subscription attempt will report the missing permission
@@ -52,18 +52,18 @@ class OtherAgents:
             await asyncio.sleep(backoff_s)
             backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
 
-    async def look(self, count: Count) -> None:
+    async def poll(self, count: CountSubscribers) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""
         self._sightings = self._sightings + 1 if await count() > 1 else 0
-        self._tell(self._sightings >= IN_A_ROW)
+        self._set_detected(self._sightings >= REQUIRED_SIGHTINGS)
 
-    def _tell(self, detected: bool) -> None:
-        if detected and not self.are_there:
+    def _set_detected(self, detected: bool) -> None:
+        if detected and not self.detected:
             reason = Reason.BUS_KEY_SHARED
             log.error(reason.summary, reason=reason.code, cause=reason.cause, advice=reason.advice)
-        self.are_there = detected
+        self.detected = detected
 
-    async def ask(self) -> None:
+    async def check_ready(self) -> None:
         """Raise HourglassError if another agent is using the same bus key."""
-        if self.are_there:
+        if self.detected:
             raise HourglassError(Reason.BUS_KEY_SHARED)

@@ -11,69 +11,69 @@ from functools import partial
 import structlog
 
 from agent.config import AgentConfig
-from agent.node import AgentNode, sets_of
+from agent.node import AgentNode, configured_operator_sets
 from hourglass.chain.client import EvmChain
 from hourglass.chain.loop_time import loop_time
-from hourglass.common.logger import RepeatedLines
+from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import BusError, ChainError
-from hourglass.reasons import HOLDS_UP_NODE
+from hourglass.reasons import NODE_BLOCKING_REASONS
 
-LOOK_S = 60.0
+CHECK_INTERVAL_S = 60.0
 TABLES_EVERY_POLLS = 600
 """Poll intervals between reads of the operator tables while membership is healthy. Tables change at most daily, and
 each read takes eight RPC requests.
 """
-AGAIN = 6
+RECHECKS_PER_INTERVAL = 6
 """Number of extra table reads per self-check interval while the operator does not count in one of its sets."""
 
 log = structlog.get_logger(__name__)
 
 
-async def keep_looking(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
+async def run_self_checks(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     """Run the self-checks periodically until the node stops."""
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(_look_for_ever(chain, config, node))
+        task = group.create_task(_check_forever(chain, config, node))
         await node.stopping.wait()
         task.cancel()
 
 
-async def _look_for_ever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
-    sets = sets_of(config)
+async def _check_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
+    sets = configured_operator_sets(config)
 
     tables_due_at = 0.0
 
     async def look_at_own_tables() -> None:
         nonlocal tables_due_at
         await chain.check_id()
-        identity, membership = await node.with_keys(), node.membership
+        identity, membership = await node.identity_with_keys(), node.membership
         counts_in_all = len(membership.sets) == len(sets) and not any(membership.sets.values())
         if counts_in_all and loop_time() < tables_due_at:
-            membership.judge(identity)
+            membership.evaluate(identity)
             return
-        await membership.look(chain, identity, sets)
+        await membership.refresh(chain, identity, sets)
         tables_due_at = loop_time() + TABLES_EVERY_POLLS * config.chain.poll_interval_s
 
     checks: tuple[Callable[[], Awaitable[None]], ...] = (
-        partial(node.other_agents.look, partial(node.listeners, config)),
+        partial(node.other_agents.poll, partial(node.count_subscribers, config)),
         look_at_own_tables,
-        partial(node.io.missed.look, sets),
+        partial(node.io.missed.poll, sets),
     )
-    repeated = RepeatedLines()
+    repeated = LogRateLimiter()
     while True:
         for check in checks:
-            await _try(check, repeated)
-        for _ in range(AGAIN):
-            await asyncio.sleep(LOOK_S / AGAIN)
+            await _run_check(check, repeated)
+        for _ in range(RECHECKS_PER_INTERVAL):
+            await asyncio.sleep(CHECK_INTERVAL_S / RECHECKS_PER_INTERVAL)
             if any(node.membership.sets.values()):
-                await _try(look_at_own_tables, repeated)
+                await _run_check(look_at_own_tables, repeated)
 
 
-async def _try(check: Callable[[], Awaitable[None]], repeated: RepeatedLines) -> None:
+async def _run_check(check: Callable[[], Awaitable[None]], repeated: LogRateLimiter) -> None:
     try:
         await check()
     except (BusError, ChainError) as error:
         if repeated.times(error.reason):
-            write_log = log.warning if error.reason in HOLDS_UP_NODE else log.info
+            write_log = log.warning if error.reason in NODE_BLOCKING_REASONS else log.info
             fields = {"reason": error.reason.code, "detail": error.detail}
             write_log("the operator's standing is looked at later", **fields)
     except Exception:

@@ -16,16 +16,16 @@ from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
-    Answer,
-    AskSigned,
-    Failed,
-    Named,
-    Noted,
-    NoteTime,
-    Question,
-    Who,
-    decode_answer,
-    encode_question,
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    IdentityRequest,
+    IdentityResponse,
+    RecallRequest,
+    SignerRequest,
+    SignerResponse,
+    decode_response,
+    encode_request,
     frame_length,
 )
 from hourglass.certificate.ecdsa import is_authentic
@@ -36,7 +36,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
-MAX_IDLE = 4
+MAX_IDLE_CONNECTIONS = 4
 """Maximum number of idle connections kept in the pool."""
 
 Connect = Callable[[], socket.socket]
@@ -47,14 +47,14 @@ class RemoteSigner:
     """An `OperatorSigner` that forwards calls to a signer process. Create it with `open`. Thread-safe."""
 
     operator: Address
-    _where: str
+    _location: str
     """The signer's socket path or address, for error messages."""
     _connect: Connect
     _timeout_s: float
     _is_committed: bool = False
     """The agent's `committed_to_judge`."""
     _idle: list[socket.socket] = field(default_factory=list)
-    _turn: threading.Lock = field(default_factory=threading.Lock)
+    _pool_lock: threading.Lock = field(default_factory=threading.Lock)
 
     @classmethod
     @contextmanager
@@ -67,10 +67,10 @@ class RemoteSigner:
         """
         where = str(config.socket or config.address)
         signer = cls(
-            Address.parse(config.operator), where, _connecting(config), config.timeout_s, is_committed
+            Address.parse(config.operator), where, _connector_for(config), config.timeout_s, is_committed
         )
         try:
-            signer.ask_keys()
+            signer.fetch_keys()
             yield signer
         finally:
             signer.close()
@@ -80,13 +80,13 @@ class RemoteSigner:
         """An empty mapping, because a remote signer's keys can change at any time. See `fetch_keys`."""
         return {}
 
-    def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
+    def fetch_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
         """Fetch the signer's public keys.
 
         Raises SignerError(SIGNER_UNREACHABLE), or SIGNER_FALSE if the signer serves another operator.
         """
-        response = self._ask(Who())
-        if not isinstance(response, Named) or response.operator != self.operator:
+        response = self._request(IdentityRequest())
+        if not isinstance(response, IdentityResponse) or response.operator != self.operator:
             raise SignerError(Reason.SIGNER_FALSE, f"The remote signer does not sign for {self.operator}.")
         return {(set_key.operator_set, set_key.curve): set_key.key for set_key in response.keys or ()}
 
@@ -95,17 +95,17 @@ class RemoteSigner:
         """Always True: every call is a request to another process."""
         return True
 
-    def one_commit(self) -> AbstractContextManager[None]:
+    def transaction(self) -> AbstractContextManager[None]:
         """Return a no-op context manager, because the signer process owns the journal."""
         return nullcontext()
 
     def close(self) -> None:
         """Close all idle connections."""
-        with self._turn:
+        with self._pool_lock:
             while self._idle:
                 self._idle.pop().close()
 
-    def may_recall(self, slot: ObservationSlot) -> bool:
+    def may_have_signed(self, slot: ObservationSlot) -> bool:
         """Return True, because only the signer process knows what its journal holds."""
         return True
 
@@ -113,98 +113,102 @@ class RemoteSigner:
         """Fetch what was signed in the slot. If there are too many rounds for one response, only the latest are
         returned.
         """
-        response = self._ask(AskSigned(slot))
+        response = self._request(RecallRequest(slot))
         if not isinstance(response, SignedBefore):
-            raise _false("The remote signer returned an unexpected response to a journal lookup")
+            raise _invalid_response_error(
+                "The remote signer returned an unexpected response to a journal lookup"
+            )
         others = {attestation.slot.observation_slot for attestation in response.attestations} - {slot}
         if others or (response.observation is not None and response.observation.slot != slot):
-            raise _false("The remote signer returned signatures for another slot")
+            raise _invalid_response_error("The remote signer returned signatures for another slot")
         return response
 
-    def vouch(self, now: ChainTime, trusted_s: int) -> bool:
+    def check_freshness(self, now: ChainTime, trusted_s: int) -> bool:
         """Run the journal freshness check. `trusted_s` is ignored: the signer uses its own `journal_trusted_s`."""
-        response = self._ask(NoteTime(now))
-        if not isinstance(response, Noted):
-            raise _false("The remote signer did not acknowledge the heartbeat")
+        response = self._request(HeartbeatRequest(now))
+        if not isinstance(response, HeartbeatResponse):
+            raise _invalid_response_error("The remote signer did not acknowledge the heartbeat")
         return response.doubtful
 
-    def stay_alive(self, now: ChainTime) -> None:
+    def record_heartbeat(self, now: ChainTime) -> None:
         """Send a heartbeat. A restarted signer treats the first heartbeat as its freshness check, and signs nothing
         before it.
         """
-        self.vouch(now, 0)
+        self.check_freshness(now, 0)
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Request a signed observation, and verify its slot, operator and signature."""
-        response, slot = self._ask(unsigned), unsigned.slot
+        response, slot = self._request(unsigned), unsigned.slot
         if (
             not isinstance(response, Observation)
             or response.slot != slot
             or response.operator != self.operator
         ):
-            raise _false(
+            raise _invalid_response_error(
                 "The remote signer did not return this operator's observation for the requested slot"
             )
         if not is_authentic(response.observation, slot, response.operator_set, response.inputs_hash):
-            raise _false("The remote signer's observation is not signed by this operator")
+            raise _invalid_response_error("The remote signer's observation is not signed by this operator")
         return response
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         """Request an attestation, and verify that its fields match the request."""
-        response = self._ask(unsigned)
+        response = self._request(unsigned)
         if (
             not isinstance(response, Attestation)
             or unsigned.signed(self.operator, response.signature) != response
         ):
-            raise _false("The remote signer's attestation does not match the request")
+            raise _invalid_response_error("The remote signer's attestation does not match the request")
         return response
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
-    def _ask(self, request: Question) -> Answer:
+    def _request(self, request: SignerRequest) -> SignerResponse:
         try:
-            frame = encode_question(request, self._is_committed)
+            frame = encode_request(request, self._is_committed)
         except DecodeError as error:
             raise SignerError(Reason.SIGNER_REFUSED, error.detail) from error
-        with self._turn:
+        with self._pool_lock:
             pooled = self._idle.pop() if self._idle else None
         try:
             response = self._exchange(frame, pooled)
         except (OSError, EOFError) as error:
             why = getattr(error, "strerror", None) or str(error) or type(error).__name__
-            raise SignerError(Reason.SIGNER_UNREACHABLE, f"{self._where}: {why}.") from error
+            raise SignerError(Reason.SIGNER_UNREACHABLE, f"{self._location}: {why}.") from error
         except DecodeError as error:
-            raise _false(error.detail.rstrip(".")) from error
-        if isinstance(response, Failed):
+            raise _invalid_response_error(error.detail.rstrip(".")) from error
+        if isinstance(response, ErrorResponse):
             if self._is_committed and response.reason_code == Reason.UNKNOWN_MESSAGE.code:
                 detail = (
-                    f"The signer at {self._where} is of an earlier release, which could get an operator with "
+                    f"The signer at {self._location} is of an earlier release, which could get an operator with "
                     "`committed_to_judge` slashed: update the signer."
                 )
                 raise SignerError(Reason.SIGNER_REFUSED, detail)
             raise SignerError(reason_by_code(response.reason_code) or Reason.SIGNER_REFUSED, response.detail)
         return response
 
-    def _exchange(self, frame: bytes, pooled: socket.socket | None) -> Answer:
+    def _exchange(self, frame: bytes, pooled: socket.socket | None) -> SignerResponse:
         if pooled is not None:
             try:
-                return self._on(pooled, frame)
+                return self._exchange_on(pooled, frame)
             except TimeoutError:
                 raise
             except (OSError, EOFError):
                 pass  # the signer may have restarted: retry on a new connection
-        return self._on(self._connect(), frame)
+        return self._exchange_on(self._connect(), frame)
 
-    def _on(self, connection: socket.socket, frame: bytes) -> Answer:
+    def _exchange_on(self, connection: socket.socket, frame: bytes) -> SignerResponse:
         try:
             connection.settimeout(self._timeout_s)
             connection.sendall(frame)
-            response = decode_answer(_exactly(connection, frame_length(_exactly(connection, LENGTH_BYTES))))
+            response = decode_response(
+                _receive_exactly(connection, frame_length(_receive_exactly(connection, LENGTH_BYTES)))
+            )
         except BaseException:
             connection.close()
             raise
-        with self._turn:
-            keep = len(self._idle) < MAX_IDLE
+        with self._pool_lock:
+            keep = len(self._idle) < MAX_IDLE_CONNECTIONS
             if keep:
                 self._idle.append(connection)
         if not keep:
@@ -215,7 +219,7 @@ class RemoteSigner:
         return f"RemoteSigner({self.operator})"
 
 
-def _exactly(connection: socket.socket, length: int) -> bytes:
+def _receive_exactly(connection: socket.socket, length: int) -> bytes:
     received = bytearray()
     while len(received) < length:
         part = connection.recv(length - len(received))
@@ -225,18 +229,18 @@ def _exactly(connection: socket.socket, length: int) -> bytes:
     return bytes(received)
 
 
-def _connecting(config: RemoteSignerConfig) -> Connect:
+def _connector_for(config: RemoteSignerConfig) -> Connect:
     if config.socket is not None:
         path = str(config.socket)
-        return lambda: _to_socket(path, config.timeout_s)
+        return lambda: _connect_unix(path, config.timeout_s)
     if config.address is None:
         raise ConfigError(Reason.INVALID_CONFIG, "The `signer` setting has neither a socket nor an address.")
     host, port = host_and_port(config.address)
-    context = _tls(config)
-    return lambda: _to_address(host, port, context, config.timeout_s)
+    context = _tls_context(config)
+    return lambda: _connect_tls(host, port, context, config.timeout_s)
 
 
-def _to_socket(path: str, timeout_s: float) -> socket.socket:
+def _connect_unix(path: str, timeout_s: float) -> socket.socket:
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         connection.settimeout(timeout_s)
@@ -247,7 +251,7 @@ def _to_socket(path: str, timeout_s: float) -> socket.socket:
     return connection
 
 
-def _to_address(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
+def _connect_tls(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
     plain = socket.create_connection((host, port), timeout_s)
     try:
         return context.wrap_socket(plain, server_hostname=host)
@@ -256,7 +260,7 @@ def _to_address(host: str, port: int, context: ssl.SSLContext, timeout_s: float)
         raise
 
 
-def _tls(config: RemoteSignerConfig) -> ssl.SSLContext:
+def _tls_context(config: RemoteSignerConfig) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=config.ca_file)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -269,5 +273,5 @@ def _tls(config: RemoteSignerConfig) -> ssl.SSLContext:
     return context
 
 
-def _false(detail: str) -> SignerError:
+def _invalid_response_error(detail: str) -> SignerError:
     return SignerError(Reason.SIGNER_FALSE, f"{detail}.")

@@ -4,23 +4,23 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field, model_validator
 
-from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 
 
-def _host_and_port(value: str) -> str:
+def _validate_host_and_port(value: str) -> str:
     host, _, port = value.rpartition(":")
     if not host or not port.isdecimal() or int(port) >= 2**16:
         raise ValueError("write it as host:port")
     return value
 
 
-HostAndPort = Annotated[str, AfterValidator(_host_and_port)]
+HostAndPort = Annotated[str, AfterValidator(_validate_host_and_port)]
 
 
 class RemoteSignerConfig(StrictModel):
     """How the agent connects to its remote signer: a local Unix socket, or a TCP address with mutual TLS."""
 
-    operator: WrittenAddress
+    operator: ChecksummedAddress
     """The operator's address."""
     socket: FilePath | None = None
     """Path of the signer's Unix socket."""
@@ -36,7 +36,7 @@ class RemoteSignerConfig(StrictModel):
     """Timeout for one signer request."""
 
     @model_validator(mode="after")
-    def _is_in_one_place(self) -> "RemoteSignerConfig":
+    def _check_transport(self) -> "RemoteSignerConfig":
         if (self.socket is None) == (self.address is None):
             raise ValueError("use either socket or address")
         files = (self.ca_file, self.client_certificate_file, self.client_key_file)
@@ -66,7 +66,7 @@ class SignerListenConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _is_in_one_place(self) -> "SignerListenConfig":
+    def _check_transport(self) -> "SignerListenConfig":
         if (self.socket is None) == (self.address is None):
             raise ValueError("use either socket or address")
         files = (self.certificate_file, self.key_file, self.client_ca_file)

@@ -44,21 +44,21 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
             for operator_set, signer in keys.ecdsa.items()
         },
     }
-    if not _folder(folder).is_dir():
+    if not _lock_folder(folder).is_dir():
         raise ConfigError(Reason.INVALID_CONFIG, f"key_locks: the folder {folder} does not exist.")
     with ExitStack() as held:
         locked: set[bytes] = set()
         for name, public in names.items():
             if public not in locked:  # one key can serve several sets, and must be locked only once
                 locked.add(public)
-                path = _lock_of(public, folder)
-                held.callback(_release, path, _locked(path, name))
+                path = _lock_path(public, folder)
+                held.callback(_release, path, _acquire(path, name))
         yield
 
 
-def held_since(operator: Address, folder: Path | None) -> float | None:
+def locked_since(operator: Address, folder: Path | None) -> float | None:
     """Return the Unix time at which a running process locked this operator's key, or None if no process holds it."""
-    path = _lock_of(bytes(operator), folder)
+    path = _lock_path(bytes(operator), folder)
     try:
         os.kill(int(path.read_text("ascii")), 0)
         return path.stat().st_mtime
@@ -66,15 +66,15 @@ def held_since(operator: Address, folder: Path | None) -> float | None:
         return None
 
 
-def _folder(folder: Path | None) -> Path:
+def _lock_folder(folder: Path | None) -> Path:
     return folder if folder is not None else Path(tempfile.gettempdir())
 
 
-def _lock_of(public: bytes, folder: Path | None) -> Path:
-    return _folder(folder) / f"hourglass-key-{sha256(public).hexdigest()[:32]}.lock"
+def _lock_path(public: bytes, folder: Path | None) -> Path:
+    return _lock_folder(folder) / f"hourglass-key-{sha256(public).hexdigest()[:32]}.lock"
 
 
-def _locked(path: Path, name: str) -> int:
+def _acquire(path: Path, name: str) -> int:
     while True:
         descriptor = _open(path, name)
         with ExitStack() as unless_held:
@@ -86,7 +86,7 @@ def _locked(path: Path, name: str) -> int:
                 raise ConfigError(Reason.KEY_IN_USE, f"{name}: locked by process {holder}.") from error
             # The previous holder may have deleted the file between open and flock. A lock on a deleted file has no
             # effect.
-            if _is_at(path, descriptor):
+            if _is_same_file(path, descriptor):
                 os.ftruncate(descriptor, 0)
                 os.pwrite(descriptor, str(os.getpid()).encode("ascii"), 0)
                 unless_held.pop_all()
@@ -102,7 +102,7 @@ def _open(path: Path, name: str) -> int:
         ) from error
 
 
-def _is_at(path: Path, descriptor: int) -> bool:
+def _is_same_file(path: Path, descriptor: int) -> bool:
     try:
         return os.path.samestat(os.fstat(descriptor), path.lstat())
     except FileNotFoundError:

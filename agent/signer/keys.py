@@ -15,8 +15,8 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_password, read_sealed, remember_key
-from hourglass.secrets.slow_keystores import opening
+from hourglass.secrets.files import read_key_file, read_password, remember_key
+from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 
@@ -71,8 +71,8 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
         raise ConfigError(Reason.KEY_UNUSABLE, "The BLS key's settings have no `keystore`.")
     password = read_password(key.password_file, key.password_env)
     try:
-        sealed = read_sealed(key.keystore)
-        with opening(key.keystore):
+        sealed = read_key_file(key.keystore)
+        with warn_if_slow(key.keystore):
             secret = await asyncio.to_thread(read_keystore, sealed, password, backend)
         remember_key(key.keystore, secret.scalar.to_bytes(WORD_BYTES, "big"))
         return LocalBlsSigner(secret, backend)
@@ -88,5 +88,5 @@ async def _open_cerberus(config: CerberusConfig, backend: Backend, connections: 
         detail = f"`cerberus` needs {error.name}: install hourglass-workflow[grpc]."
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
     signer = connections.enter_context(CerberusSigner.open(config, backend))
-    await asyncio.to_thread(signer.prove)
+    await asyncio.to_thread(signer.self_test)
     return signer

@@ -33,12 +33,12 @@ async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[Op
     elif config.journal is None:
         raise ConfigError(Reason.INVALID_CONFIG, "The settings must specify a journal or a signer.")
     else:
-        async with open_own_signer(config, config.journal, backend) as signer:
+        async with open_local_signer(config, config.journal, backend) as signer:
             yield signer
 
 
 @asynccontextmanager
-async def open_own_signer(
+async def open_local_signer(
     config: AgentConfig | SignerConfig, path: Path, backend: Backend
 ) -> AsyncIterator[Signer]:
     """Open the journal and the keys in this process, and lock the keys.

@@ -10,7 +10,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
-AHEAD_S = 86_400
+MAX_CLOCK_SKEW_S = 86_400
 """Maximum seconds by which the chain time may be ahead of the local clock. The journal's times never decrease, so a
 wrong timestamp could stop the operator from signing for this long.
 """
@@ -42,7 +42,7 @@ class OperatorSigner(Protocol):
         """
         ...
 
-    def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
+    def fetch_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
         """Fetch the current public keys, also from a remote signer. Empty for a remote signer of an earlier release.
 
         The keys can change afterwards, so use the result for warnings only, not for rejecting requests.
@@ -54,14 +54,14 @@ class OperatorSigner(Protocol):
         """True if signing depends on another process, such as a remote key. Such calls must not be batched together."""
         ...
 
-    def one_commit(self) -> AbstractContextManager[None]:
+    def transaction(self) -> AbstractContextManager[None]:
         """Group one thread's calls to a local signer into one journal commit, so that they share one fsync.
 
         No signature may be released before the context exits, and none at all if the exit raises SignerError.
         """
         ...
 
-    def may_recall(self, slot: ObservationSlot) -> bool:
+    def may_have_signed(self, slot: ObservationSlot) -> bool:
         """Return False if nothing was signed in the slot, so that `recall` can be skipped. Does not block."""
         ...
 
@@ -69,14 +69,14 @@ class OperatorSigner(Protocol):
         """Return the observation and attestations signed in this slot, across all rounds."""
         ...
 
-    def vouch(self, now: ChainTime, trusted_s: int) -> bool:
+    def check_freshness(self, now: ChainTime, trusted_s: int) -> bool:
         """Run the journal freshness check at startup.
 
         Returns True if the journal may be incomplete. Attempts that have already started then get no new attestations.
         """
         ...
 
-    def stay_alive(self, now: ChainTime) -> None:
+    def record_heartbeat(self, now: ChainTime) -> None:
         """Record a journal heartbeat at chain time `now`."""
         ...
 

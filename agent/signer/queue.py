@@ -14,14 +14,14 @@ from typing import Any, TypeVar, TypeVarTuple
 
 from agent.signer.port import OperatorSigner
 
-GATHER_S = 0.01
+BATCH_WINDOW_S = 0.01
 """Maximum time that a batch waits for other in-flight phases. Sharing a commit saves most of its CPU cost."""
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 
-_Question = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
+_SignerCall = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
 """A signer method, its arguments, and the future that receives the result."""
 
 
@@ -29,49 +29,49 @@ _Question = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
 class SigningQueue:
     """Batches an agent's calls to its signer. Must be used only from the event loop."""
 
-    _coming: int = 0
+    _expected_calls: int = 0
     """The number of in-flight phases that are expected to call the signer soon."""
-    _waiting: list[_Question] = field(default_factory=list)
-    _is_at_work: bool = False
-    _planned: asyncio.TimerHandle | None = None
+    _waiting: list[_SignerCall] = field(default_factory=list)
+    _is_busy: bool = False
+    _batch_timer: asyncio.TimerHandle | None = None
     """The timer that starts the next batch."""
 
     @contextmanager
     def expecting(self) -> Iterator[None]:
         """Mark a phase as about to call the signer, so that the next batch waits briefly for it."""
-        self._coming += 1
+        self._expected_calls += 1
         try:
             yield
         finally:
-            self._coming -= 1
+            self._expected_calls -= 1
 
-    async def ask(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
+    async def submit(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
         """Run a signer method in a thread and return its result. Exceptions are propagated."""
         if signer.is_remote:
             return await asyncio.to_thread(call, *arguments)
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append((call, arguments, result))
-        if not self._is_at_work:
-            self._plan(signer)
+        if not self._is_busy:
+            self._schedule_batch(signer)
         return await result
 
-    def _plan(self, signer: OperatorSigner) -> None:
-        if self._planned is not None:
-            if self._coming:
+    def _schedule_batch(self, signer: OperatorSigner) -> None:
+        if self._batch_timer is not None:
+            if self._expected_calls:
                 return
-            self._planned.cancel()
+            self._batch_timer.cancel()
         # Start no earlier than the next loop iteration, so that other calls from this iteration join the batch.
-        delay_s = GATHER_S if self._coming else 0.0
-        self._planned = asyncio.get_running_loop().call_later(delay_s, self._begin, signer)
+        delay_s = BATCH_WINDOW_S if self._expected_calls else 0.0
+        self._batch_timer = asyncio.get_running_loop().call_later(delay_s, self._start_batch, signer)
 
-    def _begin(self, signer: OperatorSigner) -> None:
-        self._planned, self._is_at_work = None, True
+    def _start_batch(self, signer: OperatorSigner) -> None:
+        self._batch_timer, self._is_busy = None, True
         batch, self._waiting = self._waiting, []
-        work = asyncio.get_running_loop().run_in_executor(None, _answers, signer, batch)
-        work.add_done_callback(partial(self._hand_out, signer, batch))
+        work = asyncio.get_running_loop().run_in_executor(None, _run_batch, signer, batch)
+        work.add_done_callback(partial(self._resolve_batch, signer, batch))
 
-    def _hand_out(
-        self, signer: OperatorSigner, batch: Sequence[_Question], work: asyncio.Future[list[Any]]
+    def _resolve_batch(
+        self, signer: OperatorSigner, batch: Sequence[_SignerCall], work: asyncio.Future[list[Any]]
     ) -> None:
         if work.cancelled():  # the loop is closing
             return
@@ -82,22 +82,22 @@ class SigningQueue:
                 waiting.set_exception(result)
             else:
                 waiting.set_result(result)
-        self._is_at_work = False
+        self._is_busy = False
         if self._waiting:
-            self._plan(signer)
+            self._schedule_batch(signer)
 
 
-def _answers(signer: OperatorSigner, batch: Sequence[_Question]) -> list[Any]:
+def _run_batch(signer: OperatorSigner, batch: Sequence[_SignerCall]) -> list[Any]:
     """Run a batch of calls in one journal transaction. Each element of the result is a return value or an exception."""
     try:
-        with signer.one_commit():
-            return [_answer(call, arguments) for call, arguments, _ in batch]
+        with signer.transaction():
+            return [_run_call(call, arguments) for call, arguments, _ in batch]
     except Exception as error:
         # The commit failed, so no signature may be released. Fail every call.
         return [error for _ in batch]
 
 
-def _answer(call: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+def _run_call(call: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
     try:
         return call(*arguments)
     except Exception as error:

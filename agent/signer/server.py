@@ -28,25 +28,25 @@ import structlog
 
 from agent.config import SignerConfig
 from agent.signer.config import SignerListenConfig, host_and_port
-from agent.signer.port import AHEAD_S, OperatorSigner
+from agent.signer.port import MAX_CLOCK_SKEW_S, OperatorSigner
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_DETAIL_CHARACTERS,
     MAX_KEYS,
-    Answer,
-    AskSigned,
-    Failed,
-    Named,
-    Noted,
-    NoteTime,
-    Question,
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    IdentityRequest,
+    IdentityResponse,
+    RecallRequest,
     SetKey,
-    Who,
-    decode_question,
-    encode_answer,
+    SignerRequest,
+    SignerResponse,
+    build_recall_response,
+    decode_request,
+    encode_response,
     frame_length,
-    recalled,
 )
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.errors import ConfigError, DecodeError, SignerError
@@ -55,9 +55,9 @@ from hourglass.secrets.redaction import truncate
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
 MAX_CONNECTIONS = 32
-IDLE_S = 600.0
+IDLE_TIMEOUT_S = 600.0
 """Idle timeout of a connection. A live agent sends a heartbeat every few seconds."""
-FRAME_S = 5.0
+FRAME_TIMEOUT_S = 5.0
 """Timeout for receiving the rest of a frame after its header, and for sending a response."""
 SOCKET_MODE, SHARED_SOCKET_MODE = 0o600, 0o666
 """Socket file modes. If `users` is set, anyone can connect, and the server checks the peer's user ID."""
@@ -74,49 +74,49 @@ class SigningService:
     signer: OperatorSigner
     clock: Callable[[], float]
     """Returns the current Unix time in seconds."""
-    _vouched: bool = False
-    _turn: threading.Lock = field(default_factory=threading.Lock)
+    _freshness_checked: bool = False
+    _heartbeat_lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def answer(self, request: Question) -> Answer:
+    def handle(self, request: SignerRequest) -> SignerResponse:
         """Handle one request. Blocks for an fsync, so call it in a thread."""
         try:
-            return self._answer(request)
+            return self._dispatch(request)
         except SignerError as error:
-            return Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
+            return ErrorResponse(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
 
-    def _answer(self, request: Question) -> Answer:
+    def _dispatch(self, request: SignerRequest) -> SignerResponse:
         match request:
-            case Who():
+            case IdentityRequest():
                 keys = [
                     SetKey(operator_set, key) for (operator_set, _), key in self.signer.public_keys.items()
                 ]
-                return Named(self.signer.operator, tuple(keys[:MAX_KEYS]))
-            case NoteTime(now):
-                return Noted(self._note(now))
-            case AskSigned(slot):
-                return recalled(*self.signer.recall(slot))
+                return IdentityResponse(self.signer.operator, tuple(keys[:MAX_KEYS]))
+            case HeartbeatRequest(now):
+                return HeartbeatResponse(self._record_heartbeat(now))
+            case RecallRequest(slot):
+                return build_recall_response(*self.signer.recall(slot))
             case UnsignedObservation():
-                self._check(request.slot, request.operator_set)
+                self._require_allowed(request.slot, request.operator_set)
                 return self.signer.observe(request)
             case UnsignedAttestation():
-                self._check(request.slot, request.operator_set)
+                self._require_allowed(request.slot, request.operator_set)
                 return self.signer.attest(request)
 
-    def _note(self, now: ChainTime) -> bool:
+    def _record_heartbeat(self, now: ChainTime) -> bool:
         ahead = now - self.clock()
-        if ahead > AHEAD_S:
+        if ahead > MAX_CLOCK_SKEW_S:
             raise SignerError(
                 Reason.SIGNER_REFUSED, f"The heartbeat time is {ahead:.0f} s ahead of the signer's clock."
             )
-        with self._turn:
-            if self._vouched:
-                self.signer.stay_alive(now)
+        with self._heartbeat_lock:
+            if self._freshness_checked:
+                self.signer.record_heartbeat(now)
                 return False
-            may_be_outdated = self.signer.vouch(now, self.config.journal_trusted_s)
-            self._vouched = True
+            may_be_outdated = self.signer.check_freshness(now, self.config.journal_trusted_s)
+            self._freshness_checked = True
             return may_be_outdated
 
-    def _check(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
+    def _require_allowed(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
         """Raise SignerError(SIGNER_REFUSED | BELOW_WATERMARK) unless the signer may sign for this slot and operator
         set.
         """
@@ -140,7 +140,7 @@ class SigningService:
             raise SignerError(
                 Reason.SIGNER_REFUSED, f"The signer's settings do not name operator set {operator_set}."
             )
-        if not self._vouched:
+        if not self._freshness_checked:
             raise SignerError(
                 Reason.BELOW_WATERMARK, "The signer has not received the chain time since it started."
             )
@@ -153,47 +153,49 @@ class SignerServer:
     service: SigningService
     listen: SignerListenConfig
     group: asyncio.TaskGroup
-    _open: set[asyncio.Task[None]] = field(default_factory=set)
+    _client_tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
     def client_connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Accept a connection, or close it if the connection limit is reached or the peer is not authorized."""
-        peer_uid = _asker(writer)
-        if len(self._open) >= MAX_CONNECTIONS or not self._may_ask(peer_uid):
-            log.warning("a connection is turned away", user=peer_uid, open=len(self._open))
+        peer_uid = _peer_uid(writer)
+        if len(self._client_tasks) >= MAX_CONNECTIONS or not self._is_authorized(peer_uid):
+            log.warning("a connection is turned away", user=peer_uid, open=len(self._client_tasks))
             writer.close()
             return
         task = self.group.create_task(self._serve_client(reader, writer))
-        self._open.add(task)
-        task.add_done_callback(self._open.discard)
+        self._client_tasks.add(task)
+        task.add_done_callback(self._client_tasks.discard)
 
     def stop(self) -> None:
         """Close all connections. A signature in progress is journaled but not released."""
-        for task in self._open:
+        for task in self._client_tasks:
             task.cancel()
 
-    def _may_ask(self, user: int | None) -> bool:
+    def _is_authorized(self, user: int | None) -> bool:
         # TCP clients have no user ID, and were already authenticated by their TLS certificate.
         return user is None or user in (os.getuid(), *self.listen.users)
 
     async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             while True:
-                async with asyncio.timeout(IDLE_S):
+                async with asyncio.timeout(IDLE_TIMEOUT_S):
                     head = await reader.readexactly(LENGTH_BYTES)
-                async with asyncio.timeout(FRAME_S):
-                    request = decode_question(await reader.readexactly(frame_length(head)))
-                response = await asyncio.to_thread(self.service.answer, request)
-                if isinstance(response, Failed):
+                async with asyncio.timeout(FRAME_TIMEOUT_S):
+                    request = decode_request(await reader.readexactly(frame_length(head)))
+                response = await asyncio.to_thread(self.service.handle, request)
+                if isinstance(response, ErrorResponse):
                     log.warning("not signed", reason=response.reason_code, detail=response.detail)
-                writer.write(encode_answer(response))
-                async with asyncio.timeout(FRAME_S):
+                writer.write(encode_response(response))
+                async with asyncio.timeout(FRAME_TIMEOUT_S):
                     await writer.drain()
         except DecodeError as error:
             # The client does not speak this release's protocol. Send the error and close the connection.
             log.warning("a question that is none", reason=error.reason.code, detail=error.detail)
             with suppress(OSError):
                 writer.write(
-                    encode_answer(Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS)))
+                    encode_response(
+                        ErrorResponse(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
+                    )
                 )
         except (EOFError, OSError) as error:
             # Timeouts and TLS errors are also OSErrors. The agent reconnects.
@@ -231,7 +233,7 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
     try:
         if config.socket is not None:
             return await asyncio.start_unix_server(
-                client_connected, sock=_bound(config.socket, bool(config.users))
+                client_connected, sock=_bind_unix_socket(config.socket, bool(config.users))
             )
         if config.address is None:
             raise ConfigError(
@@ -242,9 +244,9 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
             client_connected,
             host,
             port,
-            ssl=_tls(config),
-            ssl_handshake_timeout=FRAME_S,
-            ssl_shutdown_timeout=FRAME_S,
+            ssl=_tls_context(config),
+            ssl_handshake_timeout=FRAME_TIMEOUT_S,
+            ssl_shutdown_timeout=FRAME_TIMEOUT_S,
         )
     except OSError as error:
         where = config.socket or config.address
@@ -253,9 +255,9 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
         ) from error
 
 
-def _bound(path: Path, shared: bool) -> socket.socket:
+def _bind_unix_socket(path: Path, shared: bool) -> socket.socket:
     if path.is_socket():
-        if _is_answered(path):
+        if _has_listener(path):
             raise ConfigError(Reason.INVALID_CONFIG, f"Another process listens on {path}.")
         path.unlink()  # stale socket file left by a killed signer
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -272,14 +274,14 @@ def _bound(path: Path, shared: bool) -> socket.socket:
     return listener
 
 
-def _is_answered(path: Path) -> bool:
+def _has_listener(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.setblocking(False)
         # EAGAIN means that a process is listening but its backlog is full.
         return probe.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
-def _asker(writer: asyncio.StreamWriter) -> int | None:
+def _peer_uid(writer: asyncio.StreamWriter) -> int | None:
     """Return the user ID of a Unix socket's peer as reported by the kernel, or None for a TCP connection."""
     connection = writer.get_extra_info("socket")
     if connection.family != socket.AF_UNIX:
@@ -289,7 +291,7 @@ def _asker(writer: asyncio.StreamWriter) -> int | None:
     return int(user)
 
 
-def _tls(config: SignerListenConfig) -> ssl.SSLContext:
+def _tls_context(config: SignerListenConfig) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED

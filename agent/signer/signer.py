@@ -44,7 +44,7 @@ from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorS
 from hourglass.workflow.speculation import round_name
 from messages.types import Attestation, Observation
 
-TURNS = 64
+LOCK_STRIPES = 64
 """Number of lock stripes: twice the number of signing threads, so that a slow remote key blocks few unrelated slots."""
 
 log = structlog.get_logger(__name__)
@@ -79,8 +79,10 @@ class Signer:
 
     journal: SlotJournal
     _keys: OperatorKeys
-    _turns: tuple[threading.Lock, ...] = field(
-        default_factory=lambda: tuple(threading.Lock() for _ in range(TURNS)), repr=False, compare=False
+    _slot_locks: tuple[threading.Lock, ...] = field(
+        default_factory=lambda: tuple(threading.Lock() for _ in range(LOCK_STRIPES)),
+        repr=False,
+        compare=False,
     )
     """Striped locks that ensure that only one thread at a time signs in a slot."""
     is_remote: bool = field(init=False, repr=False, compare=False)
@@ -103,23 +105,23 @@ class Signer:
         """The public keys by operator set and curve. See `OperatorKeys.public_keys`."""
         return self._keys.public_keys
 
-    def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
+    def fetch_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
         """Return `public_keys`. A local signer's keys never change."""
         return self.public_keys
 
-    def one_commit(self) -> AbstractContextManager[None]:
+    def transaction(self) -> AbstractContextManager[None]:
         """Group this thread's journal writes into one commit. See `SlotJournal.transaction`."""
-        return self.journal.one_commit()
+        return self.journal.transaction()
 
-    def may_recall(self, slot: ObservationSlot) -> bool:
+    def may_have_signed(self, slot: ObservationSlot) -> bool:
         """Return False if the journal definitely has no entry for the slot."""
-        return self.journal.may_have(slot)
+        return self.journal.may_contain(slot)
 
     def recall(self, slot: ObservationSlot) -> SignedBefore:
         """Return the observation and attestations signed in this slot, for resending. Raises SignerError."""
         return SignedBefore(self.journal.observation(slot), self.journal.attestations(slot))
 
-    def vouch(self, now: ChainTime, trusted_s: int) -> bool:
+    def check_freshness(self, now: ChainTime, trusted_s: int) -> bool:
         """Check the journal's freshness at startup. If it may be outdated, raise the watermark and return True.
 
         Attempts that started up to chain time `now` then get no new attestations; journaled attestations are still
@@ -129,13 +131,13 @@ class Signer:
         self.journal.record_time(now, watermark or ChainTime(0))
         return watermark is not None
 
-    def stay_alive(self, now: ChainTime) -> None:
+    def record_heartbeat(self, now: ChainTime) -> None:
         """Record a journal heartbeat at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""
         self.journal.record_time(now, ChainTime(0))
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Sign and journal an observation, or return the slot's earlier observation. Raises SignerError."""
-        if unsigned.slot.tick and self.journal.is_past(unsigned.slot):
+        if unsigned.slot.tick and self.journal.is_pruned(unsigned.slot):
             raise SignerError(
                 Reason.BELOW_WATERMARK, "The tick is too old: its entries have been pruned from the journal."
             )
@@ -161,26 +163,28 @@ class Signer:
         entry = self.journal.attestation(slot)
         if entry is None:
             # Rounds that must share a result use the same lock, so they are signed sequentially.
-            with self._turns[hash(slot.observation_slot if shares_result(slot) else slot) % TURNS]:
+            with self._slot_locks[
+                hash(slot.observation_slot if shares_result(slot) else slot) % LOCK_STRIPES
+            ]:
                 # Check the journal before signing, so that a conflicting digest never reaches a key, local or remote.
                 entry = self.journal.attestation(slot)
                 if entry is None:
                     self._check_other_rounds(unsigned)
                     # Check this last: another thread may have pruned a row just before the lookups above.
-                    self._check_remembered(unsigned)
+                    self._check_watermark(unsigned)
                     entry = self.journal.record_attestation(digest, self._sign(digest, unsigned))
         if entry.digest != digest:
-            self._refuse(slot, entry.digest, digest)
+            self._reject_equivocation(slot, entry.digest, digest)
         return entry.attestation
 
-    def _check_remembered(self, unsigned: UnsignedAttestation) -> None:
+    def _check_watermark(self, unsigned: UnsignedAttestation) -> None:
         """Raise SignerError(BELOW_WATERMARK) if the journal may lack a conflicting signature."""
         if unsigned.began < self.journal.watermark:
             raise SignerError(
                 Reason.BELOW_WATERMARK,
                 f"The attempt started at {unsigned.began}, before the journal's watermark {self.journal.watermark}.",
             )
-        if self.journal.is_past(unsigned.slot):
+        if self.journal.is_pruned(unsigned.slot):
             # The attempt was signed before its reported start. A malicious endpoint could have obtained that signature,
             # and could now be trying to obtain a conflicting one.
             raise SignerError(
@@ -221,7 +225,7 @@ class Signer:
             raise SignerError(Reason.KEY_MISSING, f"Operator set {operator_set} signs with {curve} keys.")
         return unsigned.signed(self.operator, signature)
 
-    def _refuse(self, slot: Slot, signed: bytes, requested: bytes) -> None:
+    def _reject_equivocation(self, slot: Slot, signed: bytes, requested: bytes) -> None:
         where = f"execution 0x{slot.execution_id.hex()}, phase {slot.phase_index}, {round_name(slot.round)}"
         log.error(
             "refused to sign a second digest for one slot",

@@ -30,32 +30,32 @@ from messages.fields import (
     UINT32_FIELD,
     WORD,
     Shape,
+    bounded_bytes,
+    bytes_of_lengths,
     integer,
-    listed,
+    list_of,
     malformed,
-    one_of,
     optional,
     row,
     text,
-    up_to,
 )
 from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, MAX_VALUES, decode, encode, unpack
 
 VERSION = 1
-COMMITTED = ":committed"
+COMMITTED_SUFFIX = ":committed"
 """Suffix that an agent with `committed_to_judge` adds to each request kind. Signers of earlier releases, which sign
 conflicting results across rounds, reject such a request as unknown. This also protects against a signer that is
 downgraded while its agent runs.
 """
 LENGTH_BYTES = 4
 MAX_FRAME_BYTES = 2 * MAX_MESSAGE_BYTES
-MAX_RECALLED = 64
+MAX_RECALLED_ROUNDS = 64
 """Maximum number of rounds in a response to a journal lookup. The latest rounds are returned, since only those are
 resent.
 """
 MAX_RECALLED_BYTES = MAX_MESSAGE_BYTES
-MAX_KEYS = MAX_RECALLED
+MAX_KEYS = MAX_RECALLED_ROUNDS
 """Maximum number of public keys in a response. Keys of further operator sets are omitted."""
 G1_BYTES = 64
 MAX_DETAIL_CHARACTERS = 1_024
@@ -63,19 +63,19 @@ LATEST_TIME = 2**40
 
 
 @dataclass(frozen=True, slots=True)
-class Who:
+class IdentityRequest:
     """Requests the signer's operator address and public keys."""
 
 
 @dataclass(frozen=True, slots=True)
-class AskSigned:
+class RecallRequest:
     """Requests the observation and attestations signed in a slot, across all rounds."""
 
     slot: ObservationSlot
 
 
 @dataclass(frozen=True, slots=True)
-class NoteTime:
+class HeartbeatRequest:
     """A heartbeat that carries the current chain time."""
 
     now: ChainTime
@@ -95,7 +95,7 @@ class SetKey:
 
 
 @dataclass(frozen=True, slots=True)
-class Named:
+class IdentityResponse:
     """The response that identifies the signer's operator and public keys."""
 
     operator: Address
@@ -104,14 +104,14 @@ class Named:
 
 
 @dataclass(frozen=True, slots=True)
-class Noted:
+class HeartbeatResponse:
     """The response to a heartbeat. `doubtful` is True if the freshness check raised the journal's watermark."""
 
     doubtful: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class ErrorResponse:
     """The response to a request that failed or was rejected."""
 
     reason_code: str
@@ -119,8 +119,10 @@ class Failed:
     detail: str
 
 
-Question = Who | AskSigned | NoteTime | UnsignedObservation | UnsignedAttestation
-Answer = Named | SignedBefore | Noted | Observation | Attestation | Failed
+SignerRequest = IdentityRequest | RecallRequest | HeartbeatRequest | UnsignedObservation | UnsignedAttestation
+SignerResponse = (
+    IdentityResponse | SignedBefore | HeartbeatResponse | Observation | Attestation | ErrorResponse
+)
 
 
 def _unpack_flag(value: object) -> bool:
@@ -131,12 +133,12 @@ def _unpack_flag(value: object) -> bool:
 
 def _unpack_message(kind: type[Any]) -> Shape:
     def unpack(value: object) -> Any:
-        message = decode(up_to(MAX_MESSAGE_BYTES).unpack(value))
+        message = decode(bounded_bytes(MAX_MESSAGE_BYTES).unpack(value))
         if not isinstance(message, kind):
             raise malformed("The embedded message has an unexpected type.")
         return message
 
-    return Shape(encode, unpack, up_to(MAX_MESSAGE_BYTES).schema)
+    return Shape(encode, unpack, bounded_bytes(MAX_MESSAGE_BYTES).schema)
 
 
 FLAG = Shape(lambda value: value, _unpack_flag, {"type": "boolean"})
@@ -145,15 +147,15 @@ PUBLIC_KEY = row(
     SetKey,
     lambda set_key: (set_key.operator_set, set_key.key),
     operator_set=OPERATOR_SET,
-    key=one_of(ADDRESS_BYTES, G1_BYTES),
+    key=bytes_of_lengths(ADDRESS_BYTES, G1_BYTES),
 )
 OBSERVATION, ATTESTATION = _unpack_message(Observation), _unpack_message(Attestation)
 Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
 
-QUESTIONS: Tables = {
-    "who": (Who, {}),
-    "recall": (AskSigned, {"slot": OBSERVATION_SLOT}),
-    "note": (NoteTime, {"now": TIME}),
+REQUESTS: Tables = {
+    "who": (IdentityRequest, {}),
+    "recall": (RecallRequest, {"slot": OBSERVATION_SLOT}),
+    "note": (HeartbeatRequest, {"now": TIME}),
     "observe": (
         UnsignedObservation,
         {"slot": OBSERVATION_SLOT, "operator_set": OPERATOR_SET, "inputs_hash": WORD, "value": OBSERVED},
@@ -171,15 +173,15 @@ QUESTIONS: Tables = {
         },
     ),
 }
-ANSWERS: Tables = {
-    "named": (Named, {"operator": ADDRESS, "keys": optional(listed(PUBLIC_KEY, MAX_KEYS))}),
+RESPONSES: Tables = {
+    "named": (IdentityResponse, {"operator": ADDRESS, "keys": optional(list_of(PUBLIC_KEY, MAX_KEYS))}),
     "recalled": (
         SignedBefore,
-        {"observation": optional(OBSERVATION), "attestations": listed(ATTESTATION, MAX_RECALLED)},
+        {"observation": optional(OBSERVATION), "attestations": list_of(ATTESTATION, MAX_RECALLED_ROUNDS)},
     ),
-    "noted": (Noted, {"doubtful": FLAG}),
+    "noted": (HeartbeatResponse, {"doubtful": FLAG}),
     "failed": (
-        Failed,
+        ErrorResponse,
         {"reason_code": text(MAX_CODE_CHARACTERS), "detail": text(MAX_DETAIL_CHARACTERS)},
     ),
 }
@@ -187,13 +189,13 @@ SIGNED: Mapping[str, Shape] = {"observed": OBSERVATION, "attested": ATTESTATION}
 """Response kinds whose body is one signed message in its bus encoding."""
 
 
-def encode_question(request: Question, is_committed: bool = False) -> bytes:
+def encode_request(request: SignerRequest, is_committed: bool = False) -> bytes:
     """Encode a request as a frame. Raises DecodeError if the request exceeds a size limit."""
-    kind, body = _packed(request, QUESTIONS)
-    return _frame(kind + COMMITTED if is_committed else kind, body)
+    kind, body = _pack_body(request, REQUESTS)
+    return _frame(kind + COMMITTED_SUFFIX if is_committed else kind, body)
 
 
-def encode_answer(response: Answer) -> bytes:
+def encode_response(response: SignerResponse) -> bytes:
     """Encode a response as a frame. Raises DecodeError if the response exceeds a size limit."""
     match response:
         case Observation():
@@ -201,23 +203,23 @@ def encode_answer(response: Answer) -> bytes:
         case Attestation():
             return _frame("attested", {"message": ATTESTATION.pack(response)})
         case _:
-            return _frame(*_packed(response, ANSWERS))
+            return _frame(*_pack_body(response, RESPONSES))
 
 
-def decode_question(data: bytes) -> Question:
+def decode_request(data: bytes) -> SignerRequest:
     """Decode a request from a frame without its length prefix. Raises DecodeError."""
-    kind, body = _opened(data)
-    request: Question = _made(kind.removesuffix(COMMITTED), body, QUESTIONS)
+    kind, body = _decode_envelope(data)
+    request: SignerRequest = _build_message(kind.removesuffix(COMMITTED_SUFFIX), body, REQUESTS)
     return request
 
 
-def decode_answer(data: bytes) -> Answer:
+def decode_response(data: bytes) -> SignerResponse:
     """Decode a response from a frame without its length prefix. Raises DecodeError."""
-    kind, body = _opened(data)
+    kind, body = _decode_envelope(data)
     if kind in SIGNED:
         message: Observation | Attestation = SIGNED[kind].unpack(body.get("message"))
         return message
-    response: Answer = _made(kind, body, ANSWERS)
+    response: SignerResponse = _build_message(kind, body, RESPONSES)
     return response
 
 
@@ -229,11 +231,13 @@ def frame_length(head: bytes) -> int:
     return length
 
 
-def recalled(observation: Observation | None, attestations: tuple[Attestation, ...]) -> SignedBefore:
+def build_recall_response(
+    observation: Observation | None, attestations: tuple[Attestation, ...]
+) -> SignedBefore:
     """Build a journal lookup response from the latest rounds that fit within the size limits."""
     latest: list[Attestation] = []
     remaining_bytes = MAX_RECALLED_BYTES
-    for attestation in reversed(attestations[-MAX_RECALLED:]):
+    for attestation in reversed(attestations[-MAX_RECALLED_ROUNDS:]):
         remaining_bytes -= len(encode(attestation))
         if remaining_bytes < 0:
             break
@@ -241,7 +245,7 @@ def recalled(observation: Observation | None, attestations: tuple[Attestation, .
     return SignedBefore(observation, tuple(reversed(latest)))
 
 
-def _packed(message: Any, tables: Tables) -> tuple[str, dict[str, object]]:
+def _pack_body(message: Any, tables: Tables) -> tuple[str, dict[str, object]]:
     (kind, fields) = next(
         (kind, fields) for kind, (message_type, fields) in tables.items() if message_type is type(message)
     )
@@ -260,15 +264,15 @@ def _frame(kind: str, body: Mapping[str, object]) -> bytes:
     return len(data).to_bytes(LENGTH_BYTES, "big") + data
 
 
-def _opened(data: bytes) -> tuple[str, dict[str, Any]]:
+def _decode_envelope(data: bytes) -> tuple[str, dict[str, Any]]:
     if len(data) > MAX_FRAME_BYTES:
         raise DecodeError(Reason.OVERSIZED, f"The frame has {len(data)} bytes.")
     try:
         envelope = unpack(
             data,
             MAX_VALUES,
-            max_array_len=MAX_RECALLED,
-            max_map_len=MAX_RECALLED,
+            max_array_len=MAX_RECALLED_ROUNDS,
+            max_map_len=MAX_RECALLED_ROUNDS,
             max_str_len=MAX_DETAIL_CHARACTERS * 4,
             max_bin_len=MAX_MESSAGE_BYTES,
         )
@@ -287,7 +291,7 @@ def _opened(data: bytes) -> tuple[str, dict[str, Any]]:
     return kind, body
 
 
-def _made(kind: str, body: Mapping[str, Any], tables: Tables) -> Any:
+def _build_message(kind: str, body: Mapping[str, Any], tables: Tables) -> Any:
     if kind not in tables:
         raise DecodeError(Reason.UNKNOWN_MESSAGE, f"Unknown message kind {kind[:MAX_CODE_CHARACTERS]!r}.")
     make, fields = tables[kind]

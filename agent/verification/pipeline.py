@@ -16,10 +16,10 @@ from typing import Generic, Protocol, TypeVar, overload
 
 from agent.checks import (
     AggregatorMessage,
-    Evidence,
+    ChainSnapshot,
     Identity,
-    Objection,
-    ReportEvidence,
+    Rejection,
+    ReportSnapshot,
     check_address,
     check_proposal,
     check_report,
@@ -27,7 +27,7 @@ from agent.checks import (
     speculative_round,
 )
 from agent.series_checks import (
-    check_nothing_left_out,
+    check_no_ticks_omitted,
     check_series_proposal,
     check_tick_certificate,
     scope_of,
@@ -35,7 +35,7 @@ from agent.series_checks import (
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
@@ -48,7 +48,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.speculation import can_go_ahead
+from hourglass.workflow.speculation import can_run_speculatively
 from messages.types import (
     Attestation,
     Observation,
@@ -65,10 +65,10 @@ ABOVE_ANY_WATERMARK = ChainTime(2**40)
 """The `began` time of a cross-chain report, which bypasses the journal's watermark. The watermark protects against
 slashing, and reports are not slashable. This is the largest time that remote signers of all releases accept.
 """
-NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
+NOT_CERTIFIED = Rejection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
 
 Message = AggregatorMessage | ReportRequest
-E = TypeVar("E", Evidence, ReportEvidence)
+E = TypeVar("E", ChainSnapshot, ReportSnapshot)
 KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
 """Returns the tick certificates that the agent has already verified under this scope."""
 
@@ -89,35 +89,37 @@ class Origin:
 class SigningIO(Protocol):
     """The pipeline's asynchronous interface to the operator's signer."""
 
-    async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
+    async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
         """Sign and journal an observation. If the slot already has an observation, return that one."""
         ...
 
-    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
+    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Rejection:
         """Journal and sign a result."""
         ...
 
 
 class PipelineIO(Protocol):
-    """The pipeline's I/O. A failure is returned as an `Objection`, never raised."""
+    """The pipeline's I/O. A failure is returned as an `Rejection`, never raised."""
 
     @property
     def signing(self) -> SigningIO:
         """The operator's signer."""
         ...
 
-    async def look(self, slot: ObservationSlot, message: Message) -> Evidence | ReportEvidence | Objection:
+    async def read_snapshot(
+        self, slot: ObservationSlot, message: Message
+    ) -> ChainSnapshot | ReportSnapshot | Rejection:
         """Read the slot's state from the chain. The message only identifies what to read and is not trusted."""
         ...
 
-    async def check_cause(self, origin: Origin) -> bytes | Objection | None:
+    async def check_cause(self, origin: Origin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution.
 
         Returns the payload for handlers if the on-chain one holds only the hash of the event's data.
         """
         ...
 
-    async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
+    async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the aggregate signatures of these ticks are valid."""
         ...
 
@@ -132,12 +134,12 @@ class Verified(Generic[E]):
     _attestation: UnsignedAttestation | None = None
     _observation: UnsignedObservation | None = None
 
-    async def attest(self, result: bytes) -> Attestation | Objection:
+    async def attest(self, result: bytes) -> Attestation | Rejection:
         """Sign the slot's result."""
         assert self._attestation is not None, "the message does not call for a result"
         return await self._signing.attest(replace(self._attestation, result=result))
 
-    async def observe(self, value: bytes) -> Observation | Objection:
+    async def observe(self, value: bytes) -> Observation | Rejection:
         """Sign the operator's own observation."""
         assert self._observation is not None, "the message does not call for an observation"
         return await self._signing.observe(replace(self._observation, value=value))
@@ -146,48 +148,50 @@ class Verified(Generic[E]):
 @overload
 async def verify(
     message: AggregatorMessage, identity: Identity, io: PipelineIO, known: KnownTicks = ...
-) -> Verified[Evidence] | Objection: ...
+) -> Verified[ChainSnapshot] | Rejection: ...
 @overload
 async def verify(
     message: ReportRequest, identity: Identity, io: PipelineIO
-) -> Verified[ReportEvidence] | Objection: ...
+) -> Verified[ReportSnapshot] | Rejection: ...
 async def verify(
     message: Message, identity: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
-) -> Verified[Evidence] | Verified[ReportEvidence] | Objection:
+) -> Verified[ChainSnapshot] | Verified[ReportSnapshot] | Rejection:
     """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
     if rejection := check_address(slot, identity) or _check_kind(message):
         return rejection
-    snapshot = await io.look(slot, message)
-    if isinstance(snapshot, Objection):
+    snapshot = await io.read_snapshot(slot, message)
+    if isinstance(snapshot, Rejection):
         return snapshot
     if rejection := _check_rules(message, snapshot, identity, known):
         return rejection
     payload = await io.check_cause(_origin(slot, message, snapshot))
-    if isinstance(payload, Objection):
+    if isinstance(payload, Rejection):
         return payload
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
         return rejection
-    if isinstance(snapshot, ReportEvidence):
+    if isinstance(snapshot, ReportSnapshot):
         return Verified(snapshot, io.signing, _unsigned_report(slot, snapshot))
-    return _grant(message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing)
+    return _grant_signing(
+        message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing
+    )
 
 
-def _check_kind(message: Message) -> Objection | None:
+def _check_kind(message: Message) -> Rejection | None:
     """Check that the message type matches the slot kind. The kind selects the digest format that gets signed."""
     kind = message.slot.kind
     if isinstance(message, ReportRequest) == (kind is ContractKind.REPORT):
         return None
-    return Objection(Reason.WRONG_CONTRACT, f"A {type(message).__name__} cannot name the slot of a {kind}.")
+    return Rejection(Reason.WRONG_CONTRACT, f"A {type(message).__name__} cannot name the slot of a {kind}.")
 
 
 def _check_rules(
-    message: Message, snapshot: Evidence | ReportEvidence, identity: Identity, known: KnownTicks
-) -> Objection | None:
+    message: Message, snapshot: ChainSnapshot | ReportSnapshot, identity: Identity, known: KnownTicks
+) -> Rejection | None:
     if isinstance(message, ReportRequest):
-        assert isinstance(snapshot, ReportEvidence)
+        assert isinstance(snapshot, ReportSnapshot)
         return check_report(message, snapshot, identity)
-    assert isinstance(snapshot, Evidence)
+    assert isinstance(snapshot, ChainSnapshot)
     match message:
         case PhaseRequest():
             return check_request(message, snapshot, identity)
@@ -200,8 +204,8 @@ def _check_rules(
             return check_tick_certificate(message, snapshot)
 
 
-def _origin(slot: ObservationSlot, message: Message, snapshot: Evidence | ReportEvidence) -> Origin:
-    if isinstance(snapshot, ReportEvidence):
+def _origin(slot: ObservationSlot, message: Message, snapshot: ChainSnapshot | ReportSnapshot) -> Origin:
+    if isinstance(snapshot, ReportSnapshot):
         return Origin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
@@ -210,45 +214,49 @@ def _origin(slot: ObservationSlot, message: Message, snapshot: Evidence | Report
 
 
 async def _check_tick_signatures(
-    message: Message, snapshot: Evidence | ReportEvidence, io: PipelineIO, known: KnownTicks
-) -> Objection | None:
+    message: Message, snapshot: ChainSnapshot | ReportSnapshot, io: PipelineIO, known: KnownTicks
+) -> Rejection | None:
     match message, snapshot:
-        case TickCertificate(), Evidence() as phase:
+        case TickCertificate(), ChainSnapshot() as phase:
             ticks: tuple[CertifiedTick, ...] = (message.certified,)
             scope = scope_of(message.slot, phase)
-        case SeriesProposal(), Evidence() as phase:
+        case SeriesProposal(), ChainSnapshot() as phase:
             ticks, scope = message.certified, scope_of(message.slot.observation_slot, phase)
         case _:
             return None
     seen = known(scope)
     unseen = tuple(tick for tick in ticks if seen.get(tick.tick) != tick)
-    if unseen and not await io.verify(unseen, scope):
+    if unseen and not await io.verify_tick_signatures(unseen, scope):
         return NOT_CERTIFIED
     if isinstance(message, SeriesProposal):
         # Another tick certificate may have arrived during the pairing check.
-        return check_nothing_left_out(message, known(scope), phase)
+        return check_no_ticks_omitted(message, known(scope), phase)
     return None
 
 
-def _grant(message: Message, snapshot: Evidence, signing: SigningIO) -> Verified[Evidence]:
+def _grant_signing(message: Message, snapshot: ChainSnapshot, signing: SigningIO) -> Verified[ChainSnapshot]:
     """Build the capability that the message needs: to sign a result, to sign an observation, or to sign nothing."""
     view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():
             return Verified(snapshot, signing, _unsigned_result(message.slot, snapshot, not plan.ticks))
         case PhaseRequest() if not plan.observes:
-            slot = message.slot.in_round(speculative_round(message) if snapshot.is_ahead else Round(0))
-            can_speculate = can_go_ahead(snapshot.phase, message.dependency_results)
+            slot = message.slot.in_round(speculative_round(message) if snapshot.is_speculative else Round(0))
+            can_speculate = can_run_speculatively(snapshot.phase, message.dependency_results)
             return Verified(snapshot, signing, _unsigned_result(slot, snapshot, can_speculate))
         case PhaseRequest() if plan.ticks == (tick != 0) and not snapshot.seconds_until(tick):
-            observed = message.slot.at_tick(OBSERVED_AHEAD) if snapshot.is_ahead else message.slot
+            observed = (
+                message.slot.at_tick(SPECULATIVE_OBSERVATION_TICK)
+                if snapshot.is_speculative
+                else message.slot
+            )
             unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
             return Verified(snapshot, signing, _observation=unsigned)
         case _:
             return Verified(snapshot, signing)
 
 
-def _unsigned_result(slot: Slot, snapshot: Evidence, can_speculate: bool) -> UnsignedAttestation:
+def _unsigned_result(slot: Slot, snapshot: ChainSnapshot, can_speculate: bool) -> UnsignedAttestation:
     view = snapshot.view
     if snapshot.execution_start is not None:
         # A speculative round can be signed at any time after the execution's start.
@@ -262,7 +270,7 @@ def _unsigned_result(slot: Slot, snapshot: Evidence, can_speculate: bool) -> Uns
     return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(snapshot.table))
 
 
-def _unsigned_report(slot: ObservationSlot, snapshot: ReportEvidence) -> UnsignedAttestation:
+def _unsigned_report(slot: ObservationSlot, snapshot: ReportSnapshot) -> UnsignedAttestation:
     table = snapshot.table
     pinned = table.operator_set, NO_INPUTS, table.reference_timestamp
     return UnsignedAttestation(

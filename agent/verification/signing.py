@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from agent.checks import Objection
+from agent.checks import Rejection
 from agent.metrics import AgentMetrics
 from agent.signer.port import OperatorSigner
 from agent.signer.queue import SigningQueue
@@ -27,20 +27,20 @@ class NodeSigning:
     spans: AgentSpans
 
     @step("sign")
-    async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
+    async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
         """Journal and sign an observation."""
         try:
-            return await self.queue.ask(self.signer, self.signer.observe, unsigned)
+            return await self.queue.submit(self.signer, self.signer.observe, unsigned)
         except SignerError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
     @step("sign")
-    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
+    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Rejection:
         """Journal and sign a result."""
         try:
-            attestation = await self.queue.ask(self.signer, self.signer.attest, unsigned)
+            attestation = await self.queue.submit(self.signer, self.signer.attest, unsigned)
         except SignerError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
         slot = unsigned.slot
         # Ticks can come every second, so only the metrics count them.
         if slot.tick == 0:

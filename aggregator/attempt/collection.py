@@ -5,7 +5,7 @@
      └─▶ Observation… ─▶ stake quorum ─▶ SignProposal, if this node leads the round ─▶ PublishRequest
 
 A single-result phase has one collector. A CONTINUOUS phase has one per tick and one for the final series. A collection
-is level-triggered: `sweep` derives the outstanding actions from the current state, so a lost message only causes a
+is level-triggered: `reconcile` derives the outstanding actions from the current state, so a lost message only causes a
 delay.
 
 The caller supplies the time. `now` is event loop time, used for retries and grace periods. `clock` is the chain time or
@@ -18,33 +18,39 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from aggregator.attempt.events import (
-    Accuse,
     BadSigners,
     Candidate,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
     Decision,
     Effects,
-    NoteProblem,
     ProposedSeries,
     PublishRequest,
     ReadProofCost,
+    RecordProblem,
+    ReportEquivocation,
     SignProposal,
     SignSeries,
 )
-from aggregator.attempt.pacing import Grace, Patience
-from aggregator.attempt.rounds import OwnRounds, Rounds
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.pacing import GracePeriod, SlotTimers
+from aggregator.attempt.rounds import LeaderRounds, RoundSchedule
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import Signature, read_signature
 from hourglass.certificate.digests import SignedObservation, message_hash
 from hourglass.certificate.ecdsa import is_authentic
 from hourglass.certificate.evidence import Equivocation, key_of, statement_of
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
-from hourglass.certificate.stake_tally import FULL, Tally, TallyOutcome, quorum_reached, without_spoilers
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
+from hourglass.certificate.stake_tally import (
+    FULL_BASIS_POINTS,
+    Tally,
+    TallyOutcome,
+    exclude_faulty_signers,
+    quorum_reached,
+)
 from hourglass.errors import PointError
-from hourglass.reasons import UNABLE_AHEAD, Reason, reason_by_code, says_more
+from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer
 from hourglass.workflow.identifiers import (
     Address,
@@ -57,24 +63,24 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
 )
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
-USED_ROUND_SHARE = 3
+USED_ROUND_STAKE_DIVISOR = 3
 """A round counts as already proposed once more than 1/3 of the stake has signed in it. Less could be Byzantine."""
 
 MAX_ACCUSATIONS = 4
 """Maximum equivocation checks per operator and slot. Each costs pairings, and the sender could be an impostor."""
 
-MAX_WANTED = 64
+MAX_NAMED_RECIPIENTS = 64
 """Maximum operators named in a request. Beyond this it addresses everyone, so the largest inputs still fit."""
 
 
-Signed = tuple[Slot, OperatorSetId, InputsHash, ReferenceTimestamp, bytes]
+SignedContent = tuple[Slot, OperatorSetId, InputsHash, ReferenceTimestamp, bytes]
 """The content of an attestation: the result, and the context that its digest commits to."""
 
 
-class Agreement(Enum):
+class AgreementMode(Enum):
     """The way in which operators arrive at the result that they sign for a slot."""
 
     HANDLER = "every handler computes them"
@@ -83,48 +89,50 @@ class Agreement(Enum):
 
 
 @dataclass(slots=True)
-class Collection:
+class ResponseCollector:
     """The responses that this aggregator has received for one slot. Invalid responses never raise."""
 
-    terms: AttemptTerms
-    pace: Pace
+    terms: AttemptContext
+    pace: TimingConfig
     slot: ObservationSlot
-    agreement: Agreement
-    rounds: Rounds
+    agreement: AgreementMode
+    rounds: RoundSchedule
     opened_at: float
     tally: Tally = field(init=False)
-    patience: Patience = field(init=False)
-    _turns: OwnRounds = field(init=False)
+    timers: SlotTimers = field(init=False)
+    _leader_rounds: LeaderRounds = field(init=False)
     decision: Decision | None = None
     observations: dict[Address, SignedObservation] = field(default_factory=dict)
-    objections: dict[Address, Reason] = field(default_factory=dict)
-    """The reason why each operator's response is missing or was rejected. `says_more` decides which is kept."""
+    rejections: dict[Address, Reason] = field(default_factory=dict)
+    """The reason why each operator's response is missing or was rejected. `is_more_informative` decides which is kept."""
     double_signers: set[Address] = field(default_factory=set)
     """Operators proven to have signed two results across rounds. Their signatures still count."""
-    used_up: set[Address] = field(default_factory=set)
+    signed_stale_forecast: set[Address] = field(default_factory=set)
     """Operators that signed this speculative slot for other inputs or another table, and so cannot sign it again."""
     in_other_round: set[Address] = field(default_factory=set)
     """Operators that signed a handler's result in another speculative round. Earlier releases sign only the first."""
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
-    _latest: tuple[Signed, MessageHash, Digest] | None = None
+    _last_signed: tuple[SignedContent, MessageHash, Digest] | None = None
     """The last valid attestation content and its hashes, cached because most operators sign the same result."""
     _proposal: Proposal | SeriesProposal | None = None
     """This node's latest proposal. Earlier ones are dropped, since a week-long phase can have thousands of rounds."""
-    _accused: Counter[Address] = field(default_factory=Counter)
+    _accusation_counts: Counter[Address] = field(default_factory=Counter)
     _certifying: Digest | None = None
-    _stuck: tuple[Digest, int] | None = None
-    _spoilers: set[Address] = field(default_factory=set)
+    _failed_aggregate: tuple[Digest, int] | None = None
+    _invalid_signers: set[Address] = field(default_factory=set)
     """Operators that have already sent an invalid signature for this slot."""
 
     def __post_init__(self) -> None:
         self.tally = Tally(self.terms.table, self.terms.phase.consensus_threshold)
-        for_results = self.agreement is Agreement.HANDLER
-        self.patience = Patience(
-            self.terms, self.pace, self.rounds.length_s, for_results, ask_at=self.opened_at
+        for_results = self.agreement is AgreementMode.HANDLER
+        self.timers = SlotTimers(
+            self.terms, self.pace, self.rounds.length_s, for_results, next_request_at=self.opened_at
         )
-        self._turns = OwnRounds(self.terms, self.slot, FIRST_ROUND_AHEAD if self.terms.is_ahead else None)
+        self._leader_rounds = LeaderRounds(
+            self.terms, self.slot, FIRST_SPECULATIVE_ROUND if self.terms.is_speculative else None
+        )
 
-    def signed(self, proposal: Proposal | SeriesProposal) -> Effects:
+    def on_proposal_signed(self, proposal: Proposal | SeriesProposal) -> Effects:
         """Record this node's newly signed proposal and return the effect that publishes it."""
         if self._proposal is None or proposal.slot.round > self._proposal.slot.round:
             self._proposal = proposal
@@ -132,16 +140,18 @@ class Collection:
 
     # ── Responses ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def observed(self, message: Observation) -> Effects:
+    def add_observation(self, message: Observation) -> Effects:
         """Validate and record an operator's observation."""
         terms, observation = self.terms, message.observation
         operator = observation.operator
-        slot = self.slot.at_tick(OBSERVED_AHEAD) if terms.is_ahead else self.slot
+        slot = self.slot.at_tick(SPECULATIVE_OBSERVATION_TICK) if terms.is_speculative else self.slot
         if message.slot != slot and message.slot.at_tick(self.slot.tick) == self.slot:
             return ()  # The message belongs to the phase's other session (speculative or regular).
-        if terms.is_ahead and (operator in self.used_up or message.inputs_hash != terms.inputs_hash):
-            return self._note_used_up(operator)
-        reason = self._misplaced(
+        if terms.is_speculative and (
+            operator in self.signed_stale_forecast or message.inputs_hash != terms.inputs_hash
+        ):
+            return self._note_stale_forecast(operator)
+        reason = self._context_mismatch(
             message.slot.at_tick(self.slot.tick), message.operator_set, message.inputs_hash
         )
         if reason is None and terms.table.index_of(operator) is None:
@@ -152,40 +162,40 @@ class Collection:
         if reason is None and not is_authentic(observation, slot, terms.operator_set, terms.inputs_hash):
             reason = Reason.FORGED_OBSERVATION
         if reason is not None:
-            return self._object(operator, reason)
+            return self._reject(operator, reason)
         self.observations[operator] = observation
-        self.objections.pop(operator, None)
+        self.rejections.pop(operator, None)
         return ()
 
-    def attested(self, message: Attestation, now: float, clock: float) -> Effects:
+    def add_attestation(self, message: Attestation, now: float, clock: float) -> Effects:
         """Validate an operator's attestation, add it to the tally, and check it for equivocation."""
         operator, slot, result = message.operator, message.slot, message.result
-        if (slot.round >= FIRST_ROUND_AHEAD) != self.terms.is_ahead:
+        if (slot.round >= FIRST_SPECULATIVE_ROUND) != self.terms.is_speculative:
             return ()  # The message belongs to the phase's other session (speculative or regular).
         if (
-            self.terms.is_ahead
-            and self.agreement is Agreement.HANDLER
-            and slot.round != self.terms.round_ahead
+            self.terms.is_speculative
+            and self.agreement is AgreementMode.HANDLER
+            and slot.round != self.terms.speculative_round
         ):
             # Not a rejection: the attestation may respond to an earlier request or to another aggregator.
             self.in_other_round |= {operator} & self.terms.table.members
             return ()
         pinned = self.terms.inputs_hash, self.terms.started.reference_timestamp
-        if self.terms.is_ahead and (message.inputs_hash, message.reference_timestamp) != pinned:
+        if self.terms.is_speculative and (message.inputs_hash, message.reference_timestamp) != pinned:
             # Operators resend what they signed for a failed forecast. That blocks only this node's own round.
-            return self._note_used_up(operator) if self._is_own_round(slot) else ()
+            return self._note_stale_forecast(operator) if self._is_own_round(slot) else ()
         signed = slot, message.operator_set, message.inputs_hash, message.reference_timestamp, result
-        if self._latest is None or self._latest[0] != signed:
-            reason = self._why_not(message, now, clock)
+        if self._last_signed is None or self._last_signed[0] != signed:
+            reason = self._rejection_reason(message, now, clock)
             if reason is not None:
-                return self._object(operator, reason)
+                return self._reject(operator, reason)
             signed_hash = message_hash(slot, message.operator_set, message.inputs_hash, result)
-            self._latest = signed, signed_hash, self.terms.table.digest(signed_hash)
-        _, signed_hash, digest = self._latest
+            self._last_signed = signed, signed_hash, self.terms.table.digest(signed_hash)
+        _, signed_hash, digest = self._last_signed
         try:
             signature = read_signature(self.terms.table, message.signature)
         except PointError as error:
-            return self._object(operator, error.reason, error.detail)
+            return self._reject(operator, error.reason, error.detail)
         outcome = self.tally.add(operator, digest, slot.round, signature)
         if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
             if digest not in self._candidates:
@@ -194,36 +204,36 @@ class Collection:
                 self._forget_candidates()
         effects = self._on_outcome(operator, result, outcome)
         if outcome in (TallyOutcome.CONFLICTING, TallyOutcome.LATE):
-            effects += self._accusation(message, digest)
+            effects += self._detect_equivocation(message, digest)
         return effects
 
     def _is_own_round(self, slot: Slot) -> bool:
         """Return True if this session needs signatures in the slot's round."""
         terms = self.terms
-        if self.agreement is Agreement.HANDLER or not terms.aggregators:
+        if self.agreement is AgreementMode.HANDLER or not terms.aggregators:
             return True
         return terms.me == proposer(
             terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick
         )
 
-    def _note_used_up(self, operator: Address) -> Effects:
-        if operator in self.used_up:
+    def _note_stale_forecast(self, operator: Address) -> Effects:
+        if operator in self.signed_stale_forecast:
             return ()
         if operator in self.terms.table.members:
-            self.used_up.add(operator)
-        return self._object(
+            self.signed_stale_forecast.add(operator)
+        return self._reject(
             operator,
             Reason.NOT_AHEAD,
             "The operator has already signed for a speculative forecast that failed.",
         )
 
-    def _why_not(self, message: Attestation, now: float, clock: float) -> Reason | None:
+    def _rejection_reason(self, message: Attestation, now: float, clock: float) -> Reason | None:
         """Return the reason for rejecting the attestation's content, regardless of its signer, or None if valid."""
         slot, result = message.slot, message.result
-        reason = self._misplaced(slot.observation_slot, message.operator_set, message.inputs_hash)
+        reason = self._context_mismatch(slot.observation_slot, message.operator_set, message.inputs_hash)
         if reason is None and message.reference_timestamp != self.terms.started.reference_timestamp:
             reason = Reason.WRONG_REFERENCE_TIMESTAMP
-        if reason is None and not self._round_counts(slot.round, now, clock):
+        if reason is None and not self._is_valid_round(slot.round, now, clock):
             reason = Reason.WRONG_ROUND
         if reason is None and len(result) > slot.kind.max_result_bytes:
             reason = Reason.RESULT_TOO_LARGE
@@ -231,27 +241,27 @@ class Collection:
             reason = Reason.WRONG_SERIES
         return reason
 
-    def _accusation(self, message: Attestation, digest: Digest) -> Effects:
-        """Return an `Accuse` effect if the operator has signed a different digest in the same slot.
+    def _detect_equivocation(self, message: Attestation, digest: Digest) -> Effects:
+        """Return an `ReportEquivocation` effect if the operator has signed a different digest in the same slot.
 
         The two signatures are evidence of equivocation only after the driver has verified both.
         """
         table, operator = self.terms.table, message.operator
-        other = self.tally.contradicted(operator, digest, message.slot.round)
-        if other is None or self._accused[operator] >= MAX_ACCUSATIONS:
+        other = self.tally.find_conflict(operator, digest, message.slot.round)
+        if other is None or self._accusation_counts[operator] >= MAX_ACCUSATIONS:
             return ()
         earlier_digest, signature = other
         candidate = self._candidates.get(earlier_digest)
         if candidate is None:
             return ()
-        self._accused[operator] += 1
+        self._accusation_counts[operator] += 1
         inputs = self.terms.inputs_hash
         raw = signature if isinstance(signature, bytes) else signature.to_bytes()
         first = statement_of(table, operator, inputs, candidate.result, raw)
         second = statement_of(table, operator, inputs, message.result, message.signature)
         operator_set = self.terms.operator_set
         return (
-            Accuse(
+            ReportEquivocation(
                 Equivocation(operator, message.slot, operator_set, key_of(table, operator), first, second)
             ),
         )
@@ -259,7 +269,7 @@ class Collection:
     def _on_outcome(self, operator: Address, result: bytes, outcome: TallyOutcome) -> Effects:
         match outcome:
             case TallyOutcome.COUNTED:
-                self.objections.pop(operator, None)
+                self.rejections.pop(operator, None)
                 return ()
             case TallyOutcome.DUPLICATE:
                 return ()
@@ -267,29 +277,29 @@ class Collection:
                 decided = self.decision
                 # Compare results, not digests: the same result has a different digest in another round.
                 outvoted = decided is not None and result != decided.result
-                return self._object(operator, Reason.OUTVOTED if outvoted else Reason.LATE)
+                return self._reject(operator, Reason.OUTVOTED if outvoted else Reason.LATE)
             case TallyOutcome.CONFLICTING:
-                return self._object(operator, Reason.CONFLICTING)
+                return self._reject(operator, Reason.CONFLICTING)
             case TallyOutcome.NOT_A_MEMBER:
-                return self._object(operator, Reason.NOT_A_MEMBER)
+                return self._reject(operator, Reason.NOT_A_MEMBER)
             case TallyOutcome.FLOODING:
-                return self._object(operator, Reason.FLOODING)
+                return self._reject(operator, Reason.FLOODING)
 
-    def refused(self, message: Refusal) -> Effects:
+    def add_refusal(self, message: Refusal) -> Effects:
         """Record the reason that an operator gave for refusing to sign."""
-        reason = self._misplaced(message.slot, message.operator_set, self.terms.inputs_hash)
+        reason = self._context_mismatch(message.slot, message.operator_set, self.terms.inputs_hash)
         if reason is None and self.terms.table.index_of(message.operator) is None:
             reason = Reason.NOT_A_MEMBER
         # A newer agent may send a reason code that this release does not know.
         refusal_reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
-        if self.terms.is_ahead and refusal_reason in UNABLE_AHEAD:
+        if self.terms.is_speculative and refusal_reason in CANNOT_SPECULATE_REASONS:
             refusal_reason = Reason.NOT_AHEAD
-        previous_reason = self.objections.get(message.operator)
-        if previous_reason is not None and not says_more(refusal_reason, previous_reason):
+        previous_reason = self.rejections.get(message.operator)
+        if previous_reason is not None and not is_more_informative(refusal_reason, previous_reason):
             return ()
-        return self._object(message.operator, reason or refusal_reason, message.detail)
+        return self._reject(message.operator, reason or refusal_reason, message.detail)
 
-    def _misplaced(
+    def _context_mismatch(
         self, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
     ) -> Reason | None:
         terms = self.terms
@@ -303,16 +313,16 @@ class Collection:
             return Reason.WRONG_OPERATOR_SET
         return None if inputs == terms.inputs_hash else Reason.INPUTS_MISMATCH
 
-    def _round_counts(self, round: Round, now: float, clock: float) -> bool:
-        if self.agreement is Agreement.HANDLER:
-            return round == (self.terms.round_ahead if self.terms.is_ahead else 0)
+    def _is_valid_round(self, round: Round, now: float, clock: float) -> bool:
+        if self.agreement is AgreementMode.HANDLER:
+            return round == (self.terms.speculative_round if self.terms.is_speculative else 0)
         return round <= self._round(now, clock) + ROUND_LOOK_AHEAD
 
     @property
-    def is_hopeless(self) -> bool:
+    def is_quorum_unreachable(self) -> bool:
         """True if so much stake has refused or been rejected that the remaining operators cannot reach quorum."""
         refusing = {
-            operator for operator, reason in self.objections.items() if reason is not Reason.STILL_WORKING
+            operator for operator, reason in self.rejections.items() if reason is not Reason.STILL_WORKING
         }
         return not self._is_quorum(self.terms.table.weight_of(self.terms.table.members - refusing))
 
@@ -322,14 +332,14 @@ class Collection:
         for digest in [digest for digest in self._candidates if digest not in kept]:
             del self._candidates[digest]
 
-    def _object(self, operator: Address, reason: Reason, detail: str = "") -> Effects:
+    def _reject(self, operator: Address, reason: Reason, detail: str = "") -> Effects:
         if reason is not Reason.DUPLICATE and self.terms.table.index_of(operator) is not None:
-            self.objections[operator] = reason
-        return (NoteProblem(operator, reason, detail),)
+            self.rejections[operator] = reason
+        return (RecordProblem(operator, reason, detail),)
 
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
-    def certified(self, event: CertificateHolds) -> Effects:
+    def on_certified(self, event: CertificateVerified) -> Effects:
         """Record a verified certificate as the decision, or as a cheaper certificate for the existing decision."""
         self._certifying = None
         if self.decision is not None:
@@ -348,23 +358,23 @@ class Collection:
             if digest != event.digest and self._candidates[digest].slot.round == event.slot.round
             for operator in self.tally.signers_of(digest)
         ]
-        return tuple(note for operator in outvoted for note in self._object(operator, Reason.OUTVOTED))
+        return tuple(note for operator in outvoted for note in self._reject(operator, Reason.OUTVOTED))
 
-    def bad_signers(self, event: BadSigners) -> Effects:
+    def drop_bad_signers(self, event: BadSigners) -> Effects:
         """Drop the invalid signatures that made the aggregate signature fail verification."""
         self._certifying = None
         if not event.operators:
-            self._stuck = (event.digest, len(self.tally.signers_of(event.digest)))
-        self._spoilers.update(event.operators)
+            self._failed_aggregate = (event.digest, len(self.tally.signers_of(event.digest)))
+        self._invalid_signers.update(event.operators)
         for operator in event.operators:
             self.tally.drop(operator, event.digest)
         notes = tuple(
-            note for operator in event.operators for note in self._object(operator, Reason.INVALID_SIGNATURE)
+            note for operator in event.operators for note in self._reject(operator, Reason.INVALID_SIGNATURE)
         )
         # Recertify immediately: by the next submission, these operators may have sent more invalid signatures.
-        return notes + (self.reinforce() if event.operators else ())
+        return notes + (self.recertify() if event.operators else ())
 
-    def reinforce(self) -> Effects:
+    def recertify(self) -> Effects:
         """Request a cheaper certificate for the decision, after the current one proved too expensive.
 
         On BN254, add the late signatures: each non-signer needs an on-chain proof, and one transaction has gas for
@@ -374,12 +384,12 @@ class Collection:
         decided = self.decision
         if decided is None or self._certifying is not None:
             return ()
-        signatures = self._reliable(self.tally.signatures_of(decided.digest) | self.tally.late)
+        signatures = self._without_invalid_signers(self.tally.signatures_of(decided.digest) | self.tally.late)
         is_better = not signatures.keys() <= set(decided.signers)
         if self.terms.table.curve is CurveType.ECDSA and not (
             is_better and self.slot.kind is ContractKind.TASK
         ):
-            signatures = self._fewest(signatures)
+            signatures = self._minimal_quorum(signatures)
             is_better = len(signatures) < len(decided.signers)
         if not is_better:
             return ()
@@ -387,11 +397,11 @@ class Collection:
         signed_hash = self._candidates[decided.digest].message_hash
         return (Certify(decided.slot, decided.digest, signed_hash, signatures),)
 
-    def _reliable(self, signatures: dict[Address, Signature]) -> dict[Address, Signature]:
+    def _without_invalid_signers(self, signatures: dict[Address, Signature]) -> dict[Address, Signature]:
         threshold = self.terms.phase.consensus_threshold
-        return without_spoilers(signatures, self._spoilers, self.terms.table, threshold)
+        return exclude_faulty_signers(signatures, self._invalid_signers, self.terms.table, threshold)
 
-    def _fewest(self, signatures: Mapping[Address, Signature]) -> dict[Address, Signature]:
+    def _minimal_quorum(self, signatures: Mapping[Address, Signature]) -> dict[Address, Signature]:
         """Select signatures in descending order of stake until they form a quorum."""
         table, chosen = self.terms.table, dict[Address, Signature]()
         for operator in sorted(signatures, key=lambda address: table.operator(address).weights, reverse=True):
@@ -400,46 +410,46 @@ class Collection:
                 break
         return chosen
 
-    def silent(self) -> Effects:
-        """Report `NO_ANSWER` for every operator that had not responded when the collection ended."""
-        responders = self.tally.answered | self.objections.keys()
+    def report_non_responders(self) -> Effects:
+        """Report `NO_PRICE` for every operator that had not responded when the collection ended."""
+        responders = self.tally.answered | self.rejections.keys()
         missing = [
             member.address for member in self.terms.table.operators if member.address not in responders
         ]
-        return tuple(note for operator in missing for note in self._object(operator, Reason.NO_ANSWER))
+        return tuple(note for operator in missing for note in self._reject(operator, Reason.NO_ANSWER))
 
     # ── Reconciliation ────────────────────────────────────────────────────────────────────────────────────
 
-    def sweep(self, now: float, clock: float, series: ProposedSeries | None = None) -> Effects:
+    def reconcile(self, now: float, clock: float, series: ProposedSeries | None = None) -> Effects:
         """Return the effects that the current state calls for: certify, resend the request, or propose.
 
         `series` is the completed tick series to propose, if this collection is for a series.
         """
-        self.patience.wake_at = float("inf")
+        self.timers.wake_at = float("inf")
         if self.decision is not None:
             return ()
         effects = self._certify(now, clock)
-        if self.patience.asks(now):
-            effects += self._solicit()
+        if self.timers.should_request(now):
+            effects += self._request_responses()
         return effects + self._propose(now, clock, series)
 
     def _certify(self, now: float, clock: float) -> Effects:
         digest = self.tally.quorum()
         if digest is None or self._certifying is not None:
             return ()
-        if not self._has_heard(now):
+        if not self._has_gathered_signatures(now):
             return ()
-        if not self._has_waited(digest, now, clock):
-            return (ReadProofCost(),) if not self.slot.tick and self.patience.asks_proof_cost() else ()
+        if not self._is_grace_period_over(digest, now, clock):
+            return (ReadProofCost(),) if not self.slot.tick and self.timers.should_read_proof_cost() else ()
         # All signatures are valid but their keys cancel out in the aggregate. Only an additional signer can fix that.
-        if self._stuck == (digest, len(self.tally.signers_of(digest))):
+        if self._failed_aggregate == (digest, len(self.tally.signers_of(digest))):
             return ()
         self._certifying = digest
         candidate = self._candidates[digest]
-        signatures = self._reliable(self.tally.signatures_of(digest))
+        signatures = self._without_invalid_signers(self.tally.signatures_of(digest))
         return (Certify(candidate.slot, digest, candidate.message_hash, signatures),)
 
-    def _has_heard(self, now: float) -> bool:
+    def _has_gathered_signatures(self, now: float) -> bool:
         """Return False while a phase without a threshold is still gathering signatures.
 
         The wait lets the result with the most stake win, instead of the fastest response.
@@ -447,43 +457,43 @@ class Collection:
         if self.terms.phase.consensus_threshold:
             return True
         everybody = len(self.tally.answered) == len(self.terms.table.operators)
-        return everybody or self.patience.is_over(Grace.ANYBODY, now)
+        return everybody or self.timers.is_over(GracePeriod.ANYBODY, now)
 
-    def _has_waited(self, digest: Digest, now: float, clock: float) -> bool:
+    def _is_grace_period_over(self, digest: Digest, now: float, clock: float) -> bool:
         """Return True if the grace period for late signatures is over, or if waiting would save no gas."""
         table = self.terms.table
         if table.curve is not CurveType.BN254 or not self.terms.phase.consensus_threshold:
             # An ECDSA certificate costs gas per signer, not per non-signer. A phase without a threshold has already
             # waited.
             return True
-        missing = self.missing()
+        missing = self.pending_operators()
         if self.slot.tick:
             # Tick certificates stay off-chain, except when someone submits a stream's value.
             is_streamed = self._schedule.keeps_latest
-            return not is_streamed or not missing or self.patience.is_over(Grace.LAST_SIGNATURES, now)
-        return not missing or self.patience.is_grace_over(missing, self._left_s(now, clock), now)
+            return not is_streamed or not missing or self.timers.is_over(GracePeriod.LAST_SIGNATURES, now)
+        return not missing or self.timers.is_grace_over(missing, self._seconds_to_deadline(now, clock), now)
 
-    def missing(self) -> set[Address]:
+    def pending_operators(self) -> set[Address]:
         """Return the operators that have neither signed nor refused."""
         refusing = {
-            operator for operator, reason in self.objections.items() if reason is not Reason.STILL_WORKING
+            operator for operator, reason in self.rejections.items() if reason is not Reason.STILL_WORKING
         }
         return set(self.terms.table.members - self.tally.answered - refusing)
 
-    def _left_s(self, now: float, clock: float) -> float:
+    def _seconds_to_deadline(self, now: float, clock: float) -> float:
         """Return the seconds until the deadline: the lower of the local estimate and chain time, which lags between
         blocks.
         """
         terms = self.terms
         return terms.length_s - max(now - self.opened_at, clock - terms.started_at)
 
-    def _solicit(self) -> Effects:
+    def _request_responses(self) -> Effects:
         answered = self.observations.keys() if self.observes else self.tally.answered
         missing = tuple(o.address for o in self.terms.table.operators if o.address not in answered)
         effects: Effects = ()
         # Send the request even with all observations present: after a restart, it recovers earlier attestations.
         if missing or self._proposal is None:
-            wanted = missing if answered and len(missing) <= MAX_WANTED else ()
+            wanted = missing if answered and len(missing) <= MAX_NAMED_RECIPIENTS else ()
             effects += (PublishRequest(self.terms.request(self.slot, wanted)),)
         if self._proposal is not None:
             # Resend our proposal: agents also accept earlier rounds, and the current leader may be down.
@@ -493,18 +503,18 @@ class Collection:
     def _propose(self, now: float, clock: float, series: ProposedSeries | None) -> Effects:
         """Propose a value if this node leads an unused round and has enough observations or a complete series."""
         match self.agreement:
-            case Agreement.HANDLER:
+            case AgreementMode.HANDLER:
                 return ()
-            case Agreement.OBSERVATIONS:
-                if not self._has_gathered(now):
+            case AgreementMode.OBSERVATIONS:
+                if not self._has_gathered_observations(now):
                     return ()
-            case Agreement.SERIES:
+            case AgreementMode.SERIES:
                 if series is None:
                     return ()
         current = self._round(now, clock)
-        round = self._turns.claim(current, self._is_used)
-        if round is None and self._steps_in(current, now):
-            round = self._turns.claim(Round(current + ROUND_LOOK_AHEAD), self._is_used)
+        round = self._leader_rounds.claim(current, self._is_round_used)
+        if round is None and self._should_fail_over_early(current, now):
+            round = self._leader_rounds.claim(Round(current + ROUND_LOOK_AHEAD), self._is_round_used)
         if round is None:
             return ()
         if series is not None:
@@ -516,41 +526,42 @@ class Collection:
         chosen = tuple(self.observations[operator] for operator in sorted(self.observations))
         return (SignProposal(self.slot.in_round(round), chosen),)
 
-    def _steps_in(self, current: Round, now: float) -> bool:
+    def _should_fail_over_early(self, current: Round, now: float) -> bool:
         """True if round 1 should begin early, which agents accept.
 
         Either operators cannot sign round 0 because they signed another value speculatively, or nobody has proposed a
         stream's tick in time.
         """
-        if not current and Reason.RESULT_SIGNED in self.objections.values():
-            return self.is_hopeless
+        if not current and Reason.RESULT_SIGNED in self.rejections.values():
+            return self.is_quorum_unreachable
         if current or not self.slot.tick or self._proposal is not None or not self.terms.phase.is_stream:
             return False
         return (
             len(self.terms.aggregators) > 1
-            and not self._is_used(current)
-            and self.patience.is_proposer_late(now)
+            and not self._is_round_used(current)
+            and self.timers.is_proposer_late(now)
         )
 
-    def _has_gathered(self, now: float) -> bool:
+    def _has_gathered_observations(self, now: float) -> bool:
         """Return True once a quorum has sent observations and the grace period for the remaining ones is over."""
         if not self._is_quorum(self.observed_weight):
             return False
         everybody = len(self.observations) == len(self.terms.table.operators)
-        return everybody or self.patience.is_over(Grace.LAST_OBSERVATIONS, now)
+        return everybody or self.timers.is_over(GracePeriod.LAST_OBSERVATIONS, now)
 
-    def _is_used(self, round: Round) -> bool:
+    def _is_round_used(self, round: Round) -> bool:
         """Return True if signatures show that the round already had a proposal, possibly ours before a restart."""
         total, threshold = self.terms.table.total_weights[0], self.terms.phase.consensus_threshold
         # Byzantine stake is assumed to be below both the threshold and its complement.
-        byzantine_bps = min(threshold, FULL - threshold)
+        byzantine_bps = min(threshold, FULL_BASIS_POINTS - threshold)
         stakes = (
             self.tally.stake_of(digest)[0]
             for digest, candidate in self._candidates.items()
             if candidate.slot.round == round
         )
         return any(
-            stake * USED_ROUND_SHARE > total and stake * FULL >= byzantine_bps * total for stake in stakes
+            stake * USED_ROUND_STAKE_DIVISOR > total and stake * FULL_BASIS_POINTS >= byzantine_bps * total
+            for stake in stakes
         )
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
@@ -561,7 +572,7 @@ class Collection:
 
     def reason_of(self, operator: Address) -> Reason | None:
         """The problem to show for an operator, if any."""
-        return Reason.CONFLICTING if operator in self.double_signers else self.objections.get(operator)
+        return Reason.CONFLICTING if operator in self.double_signers else self.rejections.get(operator)
 
     @property
     def is_certifying(self) -> bool:
@@ -571,7 +582,7 @@ class Collection:
     @property
     def observes(self) -> bool:
         """True if operators exchange observations and agree on a value before they attest."""
-        return self.agreement is Agreement.OBSERVATIONS
+        return self.agreement is AgreementMode.OBSERVATIONS
 
     @property
     def observed_weight(self) -> tuple[StakeWeight, ...]:
@@ -583,9 +594,9 @@ class Collection:
         return quorum_reached(weights, terms.table.total_weights, terms.phase.consensus_threshold)
 
     def _round(self, now: float, clock: float) -> Round:
-        if self.terms.is_ahead:
+        if self.terms.is_speculative:
             # Each aggregator owns one speculative round, and all of those rounds are open at once.
-            return Round(FIRST_ROUND_AHEAD + max(0, len(self.terms.aggregators) - 1))
+            return Round(FIRST_SPECULATIVE_ROUND + max(0, len(self.terms.aggregators) - 1))
         return self.rounds.at(now - self.opened_at, clock)
 
     @property

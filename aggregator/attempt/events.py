@@ -28,7 +28,7 @@ from messages.types import (
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class SessionOpened:
     """The session has started, either for a new attempt or after a node restart."""
 
 
@@ -62,7 +62,7 @@ class ConflictProven:
 
 
 @dataclass(frozen=True, slots=True)
-class CertificateHolds:
+class CertificateVerified:
     """The aggregate signature passed verification, so the certificate is valid."""
 
     slot: Slot
@@ -88,7 +88,7 @@ class ProposalSigned:
 
 
 @dataclass(frozen=True, slots=True)
-class ClockMoved:
+class ChainTimeAdvanced:
     """A new block has advanced the chain time."""
 
     chain_time: ChainTime
@@ -97,7 +97,7 @@ class ClockMoved:
 
 
 @dataclass(frozen=True, slots=True)
-class ResultArrived:
+class ResultDelivered:
     """A result of this execution was delivered to a consumer contract, which may satisfy the phase's condition."""
 
 
@@ -126,7 +126,7 @@ class SubmissionMined:
 
 
 @dataclass(frozen=True, slots=True)
-class Woken:
+class TimerFired:
     """The timer requested with `WakeAfter` has fired."""
 
     tick_time: float = 0.0
@@ -134,20 +134,20 @@ class Woken:
 
 
 Event = (
-    Opened
+    SessionOpened
     | ObservationReceived
     | AttestationReceived
     | ConflictProven
     | RefusalReceived
-    | CertificateHolds
+    | CertificateVerified
     | BadSigners
     | ProposalSigned
-    | ClockMoved
-    | ResultArrived
+    | ChainTimeAdvanced
+    | ResultDelivered
     | ProofCostRead
     | SubmissionFailed
     | SubmissionMined
-    | Woken
+    | TimerFired
 )
 
 # ── Effects ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -161,7 +161,7 @@ class PublishRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class TellValue:
+class PublishStreamValue:
     """Publish a newly certified stream value to the stream's subscribers."""
 
     decision: "Decision"
@@ -186,7 +186,7 @@ class SignSeries:
 
 @dataclass(frozen=True, slots=True)
 class Certify:
-    """Aggregate and verify the signatures. The driver responds with `CertificateHolds` or `BadSigners`."""
+    """Aggregate and verify the signatures. The driver responds with `CertificateVerified` or `BadSigners`."""
 
     slot: Slot
     digest: Digest
@@ -211,7 +211,7 @@ class Submit:
 
 
 @dataclass(frozen=True, slots=True)
-class Accuse:
+class ReportEquivocation:
     """Verify the signatures in this equivocation evidence, and store it if they are valid."""
 
     evidence: Equivocation
@@ -219,13 +219,13 @@ class Accuse:
 
 @dataclass(frozen=True, slots=True)
 class WakeAfter:
-    """Deliver a `Woken` event after this many seconds."""
+    """Deliver a `TimerFired` event after this many seconds."""
 
     seconds: float
 
 
 @dataclass(frozen=True, slots=True)
-class NoteProblem:
+class RecordProblem:
     """Log and record why an operator's response was rejected, or why a step of this node failed."""
 
     operator: Address | None
@@ -235,15 +235,15 @@ class NoteProblem:
 
 Effect = (
     PublishRequest
-    | TellValue
+    | PublishStreamValue
     | SignProposal
     | SignSeries
     | Certify
     | ReadProofCost
     | Submit
-    | Accuse
+    | ReportEquivocation
     | WakeAfter
-    | NoteProblem
+    | RecordProblem
 )
 Effects = tuple[Effect, ...]
 

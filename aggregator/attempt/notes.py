@@ -13,7 +13,7 @@ MAX_OPERATORS = 1_024
 
 
 @dataclass(frozen=True, slots=True)
-class Remark:
+class ProblemRecord:
     """The latest occurrence of a problem, with its reason code and detail."""
 
     reason: Reason
@@ -23,32 +23,32 @@ class Remark:
 
 
 @dataclass(slots=True)
-class SessionNotes:
+class SessionDiagnostics:
     """The problems recorded for one session, by operator and for the aggregator itself."""
 
-    operators: dict[Address, Remark] = field(default_factory=dict)
-    own: dict[Reason, Remark] = field(default_factory=dict)
+    operators: dict[Address, ProblemRecord] = field(default_factory=dict)
+    node_problems: dict[Reason, ProblemRecord] = field(default_factory=dict)
 
-    def note(self, operator: Address | None, reason: Reason, detail: str) -> None:
+    def record(self, operator: Address | None, reason: Reason, detail: str) -> None:
         """Record a problem with `operator`, or with the aggregator itself if `operator` is None."""
-        remark = Remark(reason, detail, time.time())
+        remark = ProblemRecord(reason, detail, time.time())
         if operator is None:
             # Move a repeated problem to the end, since the most recent one is the most relevant.
-            self.own.pop(reason, None)
-            self.own[reason] = remark
+            self.node_problems.pop(reason, None)
+            self.node_problems[reason] = remark
         elif operator in self.operators or len(self.operators) < MAX_OPERATORS:
             self.operators[operator] = remark
 
-    def added_to(self, snapshot: Mapping[str, Any]) -> dict[str, Any]:
+    def annotate(self, snapshot: Mapping[str, Any]) -> dict[str, Any]:
         """Return the session snapshot with details and times added to its operators, and with a `troubles` list."""
         troubles = [
             {"reason": remark.reason.code, "detail": remark.detail, "at": remark.at}
-            for remark in self.own.values()
+            for remark in self.node_problems.values()
         ]
-        operators = [operator | self._about(operator) for operator in snapshot["operators"]]
+        operators = [operator | self._details_for(operator) for operator in snapshot["operators"]]
         return {**snapshot, "operators": operators, "troubles": troubles}
 
-    def _about(self, operator: dict[str, Any]) -> dict[str, Any]:
+    def _details_for(self, operator: dict[str, Any]) -> dict[str, Any]:
         remark = self.operators.get(Address.parse(operator["operator"]))
         if remark is None or remark.reason.code != operator["reason"]:
             return {"detail": "", "at": None}

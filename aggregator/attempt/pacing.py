@@ -14,35 +14,35 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from aggregator.attempt.events import ProofCostRead
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import TimingConfig
 from hourglass.workflow.identifiers import Address
 
 WEI_PER_SECOND = 10**14
 """The gas saving that justifies waiting one second for late signatures: 0.0001 ether."""
 GRACE_S = 0.5
 """Grace period for late signatures while the gas price is unknown."""
-LEAST_GRACE_S = 0.1
+MIN_GRACE_S = 0.1
 """Minimum grace period, so that network jitter does not decide which operators are in the certificate."""
-GRACE_SHARE = 20
+GRACE_PHASE_DIVISOR = 20
 """The grace period for late signatures lasts at most 1/20 of the phase's time."""
-TURN_SHARE = 4
+GRACE_TURN_DIVISOR = 4
 """The grace period lasts at most 1/4 of a leader's turn, so that a backup that waited less does not fail over early."""
-PROPOSER_SHARE = 3
+PROPOSER_TIMEOUT_DIVISOR = 3
 """The first proposer of a stream's tick gets 1/3 of the tick, which may end before a second round would start."""
 
-LOOKS = 300
+MIN_CONDITION_POLLS = 300
 """Target minimum number of times that operators are asked to evaluate a condition before the deadline."""
-MAX_WATCH_S = 15.0
+MAX_CONDITION_POLL_INTERVAL_S = 15.0
 """Maximum normal polling interval for a condition, however long the phase is."""
 
-RAREST = 8
+MAX_BACKOFF_MULTIPLIER = 8
 """Maximum backoff between repeated requests for results, as a multiple of the initial interval."""
-LEAST_REQUESTS = 20
+MIN_REQUESTS_PER_PHASE = 20
 """Minimum number of requests during a long phase, even when operators are overloaded, because messages can be lost."""
 
 
-class Grace(Enum):
+class GracePeriod(Enum):
     """The kinds of grace period: optional waits before the aggregator proceeds."""
 
     LAST_OBSERVATIONS = "a quorum has observed: the more are in a value, the better it is"
@@ -52,77 +52,77 @@ class Grace(Enum):
 
 
 @dataclass(slots=True)
-class Patience:
+class SlotTimers:
     """The grace periods and retry timers of one slot. All times are event loop time in seconds."""
 
-    terms: AttemptTerms
-    pace: Pace
+    terms: AttemptContext
+    pace: TimingConfig
     length_s: int
     """Duration of the phase attempt or tick that the slot belongs to."""
     for_results: bool
     """True if the request is for signed results, False if it is for observations or a series."""
-    ask_at: float
+    next_request_at: float
     wake_at: float = float("inf")
     """The next time at which the slot needs attention if no event arrives first."""
     proof_cost: ProofCostRead | None = None
     """The cost of non-signer proofs, requested when the grace period starts. None until the read completes."""
-    _began: dict[Grace, float] = field(default_factory=dict)
-    _has_asked_cost: bool = False
-    _asked_at: float | None = None
+    _grace_started_at: dict[GracePeriod, float] = field(default_factory=dict)
+    _has_requested_cost: bool = False
+    _requested_at: float | None = None
     """Time of the oldest request that has had no response yet."""
-    _answer_s: float = 0.0
+    _response_latency_s: float = 0.0
     """Latency of the first response to the latest request."""
-    _seldom: int = 1
+    _result_backoff: int = 1
     """Backoff multiplier for the next request for results."""
-    _eager: float = float("inf")
+    _condition_backoff: float = float("inf")
     """Backoff multiplier for condition polling. It is reset to 1 when an event may have satisfied the condition."""
 
-    def is_over(self, period: Grace, now: float) -> bool:
+    def is_over(self, period: GracePeriod, now: float) -> bool:
         """Return True if the grace period has expired. The first call starts the period."""
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
-        return self._has_lasted(period, gather_s, now)
+        return self._has_elapsed(period, gather_s, now)
 
     def is_proposer_late(self, now: float) -> bool:
         """Return True if the first proposer of a stream's tick has timed out. The first call starts the timeout."""
-        return self._has_lasted(Grace.PROPOSER, self.length_s / PROPOSER_SHARE, now)
+        return self._has_elapsed(GracePeriod.PROPOSER, self.length_s / PROPOSER_TIMEOUT_DIVISOR, now)
 
     def is_grace_over(self, missing: Set[Address], left_s: float, now: float) -> bool:
         """Return True if the grace period for late signatures has expired. The first call starts the period.
 
         `missing` holds the operators that may still sign, and `left_s` is the time until the deadline.
         """
-        return self._has_lasted(Grace.LAST_SIGNATURES, self._grace_s(missing, left_s), now)
+        return self._has_elapsed(GracePeriod.LAST_SIGNATURES, self._grace_s(missing, left_s), now)
 
-    def asks_proof_cost(self) -> bool:
+    def should_read_proof_cost(self) -> bool:
         """Return True on the first call if the grace period depends on the gas price, which must then be read."""
-        is_needed = self.pace.grace_s is None and not self._has_asked_cost
-        self._has_asked_cost = True
+        is_needed = self.pace.grace_s is None and not self._has_requested_cost
+        self._has_requested_cost = True
         return is_needed
 
-    def asks(self, now: float) -> bool:
+    def should_request(self, now: float) -> bool:
         """Return True if a request is due, and schedule the next one with backoff."""
-        is_time = now >= self.ask_at
+        is_time = now >= self.next_request_at
         if is_time:
-            self._asked_at = now if self._asked_at is None else self._asked_at
-            self.ask_at = now + self._pause_s
-            self._seldom = min(2 * self._seldom, RAREST)
-            self._eager *= 2
-        self.wake_at = min(self.wake_at, self.ask_at)
+            self._requested_at = now if self._requested_at is None else self._requested_at
+            self.next_request_at = now + self._request_interval_s
+            self._result_backoff = min(2 * self._result_backoff, MAX_BACKOFF_MULTIPLIER)
+            self._condition_backoff *= 2
+        self.wake_at = min(self.wake_at, self.next_request_at)
         return is_time
 
-    def heard(self, now: float) -> None:
+    def record_response(self, now: float) -> None:
         """Record the latency of the first response to a request. Later ones would let slow operators inflate it."""
-        if self._asked_at is not None:
-            self._answer_s, self._asked_at = now - self._asked_at, None
+        if self._requested_at is not None:
+            self._response_latency_s, self._requested_at = now - self._requested_at, None
 
-    def ask_at_once(self, now: float) -> None:
+    def request_now(self, now: float) -> None:
         """Make a request due now and reset the backoff, since operators' endpoints may see the condition slightly
         later.
         """
-        self.ask_at, self._eager = now, 1
+        self.next_request_at, self._condition_backoff = now, 1
 
-    def _has_lasted(self, period: Grace, lasts_s: float, now: float) -> bool:
-        until = self._began.setdefault(period, now) + lasts_s
+    def _has_elapsed(self, period: GracePeriod, lasts_s: float, now: float) -> bool:
+        until = self._grace_started_at.setdefault(period, now) + lasts_s
         if now >= until:
             return True
         self.wake_at = min(self.wake_at, until)
@@ -131,24 +131,27 @@ class Patience:
     def _grace_s(self, missing: Set[Address], left_s: float) -> float:
         missing = missing - self.terms.absent_before
         if self.pace.grace_s is not None:
-            fixed_s = self.pace.grace_s if missing else min(self.pace.grace_s, LEAST_GRACE_S)
-            return min(fixed_s, self.length_s / GRACE_SHARE)
+            fixed_s = self.pace.grace_s if missing else min(self.pace.grace_s, MIN_GRACE_S)
+            return min(fixed_s, self.length_s / GRACE_PHASE_DIVISOR)
         turn_s = self.terms.turn_s(self.pace, left_s)
-        needed_s = max(len(self.terms.aggregators) * turn_s, self.pace.mined_s)
+        needed_s = max(len(self.terms.aggregators) * turn_s, self.pace.inclusion_time_s)
         return min(
-            self._worth_s(missing), left_s / GRACE_SHARE, turn_s / TURN_SHARE, max(0.0, left_s - needed_s)
+            self._justified_wait_s(missing),
+            left_s / GRACE_PHASE_DIVISOR,
+            turn_s / GRACE_TURN_DIVISOR,
+            max(0.0, left_s - needed_s),
         )
 
-    def _worth_s(self, missing: Set[Address]) -> float:
+    def _justified_wait_s(self, missing: Set[Address]) -> float:
         """Return the wait, in seconds, that the gas saved by the missing signatures would justify."""
         cost = self.proof_cost
         if cost is None:
-            return GRACE_S if missing else LEAST_GRACE_S
+            return GRACE_S if missing else MIN_GRACE_S
         saved_wei = len(missing - cost.proven) * cost.operator_gas * cost.gas_price_wei
-        return max(LEAST_GRACE_S, saved_wei / WEI_PER_SECOND)
+        return max(MIN_GRACE_S, saved_wei / WEI_PER_SECOND)
 
     @property
-    def _pause_s(self) -> float:
+    def _request_interval_s(self) -> float:
         """The interval until the next request.
 
         A condition that may take days is polled less often. The interval also grows with response latency, because
@@ -156,9 +159,12 @@ class Patience:
         """
         first_s = self.pace.solicit_s
         if self.terms.awaits_condition:
-            usual_s = max(first_s, min(MAX_WATCH_S, self.length_s / LOOKS))
-            usual_s = min(usual_s, first_s * self._eager)
+            usual_s = max(first_s, min(MAX_CONDITION_POLL_INTERVAL_S, self.length_s / MIN_CONDITION_POLLS))
+            usual_s = min(usual_s, first_s * self._condition_backoff)
         else:
-            usual_s = first_s * (self._seldom if self.for_results else 1)
-        busy_s = max(2 * self._answer_s, self.pace.load.pause_s)
-        return max(usual_s, min(busy_s, max(RAREST * first_s, self.length_s / LEAST_REQUESTS)))
+            usual_s = first_s * (self._result_backoff if self.for_results else 1)
+        busy_s = max(2 * self._response_latency_s, self.pace.load.min_retry_interval_s)
+        return max(
+            usual_s,
+            min(busy_s, max(MAX_BACKOFF_MULTIPLIER * first_s, self.length_s / MIN_REQUESTS_PER_PHASE)),
+        )

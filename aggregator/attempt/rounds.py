@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.aggregator_order import proposer, round_at
 from hourglass.workflow.identifiers import ChainTime, Round
 
 
 @dataclass(frozen=True, slots=True)
-class Rounds:
+class RoundSchedule:
     """The round schedule of a slot: its start time, and the duration of its phase attempt or tick."""
 
     began: ChainTime
@@ -26,10 +26,10 @@ class Rounds:
 
 
 @dataclass(slots=True)
-class OwnRounds:
+class LeaderRounds:
     """Tracks the rounds that this aggregator leads, so that it proposes at most once in each."""
 
-    terms: AttemptTerms
+    terms: AttemptContext
     slot: ObservationSlot
     _next: Round | None = None
     """The first round not yet considered, or None before the first call to `claim`."""

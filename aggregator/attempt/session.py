@@ -25,52 +25,52 @@ retries. Deadlines follow chain time and ticks follow the node's clock, both of 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from aggregator.attempt.collection import MAX_WANTED, Agreement, Collection
+from aggregator.attempt.collection import MAX_NAMED_RECIPIENTS, AgreementMode, ResponseCollector
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
-    CertificateHolds,
-    ClockMoved,
+    CertificateVerified,
+    ChainTimeAdvanced,
     ConflictProven,
     Decision,
     Effect,
     Effects,
     Event,
-    NoteProblem,
     ObservationReceived,
-    Opened,
     ProofCostRead,
     ProposalSigned,
     ProposedSeries,
     PublishRequest,
+    PublishStreamValue,
+    RecordProblem,
     RefusalReceived,
-    ResultArrived,
+    ResultDelivered,
+    SessionOpened,
     SubmissionFailed,
     SubmissionMined,
     Submit,
-    TellValue,
+    TimerFired,
     WakeAfter,
-    Woken,
 )
-from aggregator.attempt.rounds import Rounds
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.attempt.ticks import TickAnswers, Ticking, answers_in
-from aggregator.leader_rotation import DAY_S, Pace, least_pause_s, pause_s
+from aggregator.attempt.rounds import RoundSchedule
+from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.ticks import TickResponses, TickTracker, summarize_responses
+from aggregator.leader_rotation import DAY_S, TimingConfig, backoff_s, min_backoff_s
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import aggregators_before
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
-from hourglass.workflow.speculation import HANDLER_ROUNDS_AHEAD
+from hourglass.workflow.speculation import SPECULATIVE_HANDLER_ROUNDS
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import Attestation, Observation, Refusal, TickCertificate
 
-WHOLE = Tick(0)
+WHOLE_PHASE = Tick(0)
 """The tick number of the slot that represents the whole phase or series."""
 NEVER = float("inf")
-TIMER_S = 0.001
+TIMER_MARGIN_S = 0.001
 """Margin added when waiting for a tick, because a timer can fire slightly early."""
-UNFIT = frozenset(
+RECERTIFY_REASONS = frozenset(
     {
         Reason.CALL_REFUSED,
         Reason.FEE_CAPPED,
@@ -86,13 +86,13 @@ UNFIT = frozenset(
 class PhaseSession:
     """The aggregator's state machine for one phase attempt. Invalid operator input never makes `receive` raise."""
 
-    terms: AttemptTerms
-    pace: Pace = field(default_factory=Pace)
-    collections: dict[Tick, Collection] = field(default_factory=dict)
+    terms: AttemptContext
+    pace: TimingConfig = field(default_factory=TimingConfig)
+    collections: dict[Tick, ResponseCollector] = field(default_factory=dict)
     """The active response collectors by tick. A series keeps only those of its latest ticks."""
-    ticking: Ticking | None = None
+    tick_tracker: TickTracker | None = None
     """The tick state of a CONTINUOUS phase, or None for other phase types."""
-    _recalled: set[Tick] = field(default_factory=set)
+    _recovered_ticks: set[Tick] = field(default_factory=set)
     """Ticks that had ended before this node requested them. An operator that is silent now may have responded then."""
     _chain_time: ChainTime = ChainTime(0)
     _tick_time: float = 0.0
@@ -108,7 +108,7 @@ class PhaseSession:
 
     def __post_init__(self) -> None:
         if self.terms.plan.ticks:
-            self.ticking = Ticking(self.terms)
+            self.tick_tracker = TickTracker(self.terms)
 
     def receive(self, event: Event, now: float) -> Effects:
         """Apply one event at event loop time `now`, and return the effects to execute."""
@@ -121,20 +121,20 @@ class PhaseSession:
         for event in events:
             match event:
                 case AttestationReceived(message) | ObservationReceived(message) | RefusalReceived(message):
-                    effects += self._on_answer(message, now)
+                    effects += self._on_response(message, now)
                     answered.add(tick_of(message.slot))
                 case ProposalSigned(proposal):
                     collection = self.collections.get(proposal.slot.tick)
-                    effects += collection.signed(proposal) if collection else ()
+                    effects += collection.on_proposal_signed(proposal) if collection else ()
                 case _:
                     effects += self._on_outcome(event, now)
-                    effects += self._sweep(now, WHOLE)
+                    effects += self._reconcile(now, WHOLE_PHASE)
                     answered.clear()
-        for tick in (WHOLE,) if WHOLE in answered else sorted(answered):
-            effects += self._sweep(now, tick)
+        for tick in (WHOLE_PHASE,) if WHOLE_PHASE in answered else sorted(answered):
+            effects += self._reconcile(now, tick)
         return tuple(effects)
 
-    def notes(self, chain_time: ChainTime) -> bool:
+    def absorb_chain_time(self, chain_time: ChainTime) -> bool:
         """Record the chain time and return True, unless a tick, round or deadline requires a full event."""
         terms = self.terms
         if terms.plan.ticks or terms.plan.observes or chain_time > terms.started.deadline:
@@ -144,171 +144,175 @@ class PhaseSession:
 
     # ── Responses ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def _on_answer(self, message: Observation | Attestation | Refusal, now: float) -> Effects:
+    def _on_response(self, message: Observation | Attestation | Refusal, now: float) -> Effects:
         tick = tick_of(message.slot)
         if isinstance(message, Observation) and self._is_nearly_due(tick):
             self._open_tick(tick, now)
         collection = self.collections.get(tick)
         if collection is None:
-            return self._unplaced(message)
-        collection.patience.heard(now)
+            return self._reject_unexpected(message)
+        collection.timers.record_response(now)
         match message:
             case Attestation():
-                return collection.attested(message, now, self._time_in(tick))
+                return collection.add_attestation(message, now, self._round_clock(tick))
             case Observation():
-                return collection.observed(message)
+                return collection.add_observation(message)
             case Refusal():
                 member = self.terms.table.index_of(message.operator) is not None
                 # Accept this only for the series. Otherwise one Byzantine operator could keep missed ticks open
                 # forever.
-                if member and tick == WHOLE and message.reason_code == Reason.TICK_LEFT_OUT.code:
-                    self._recall_missed(now)
-                return collection.refused(message)
+                if member and tick == WHOLE_PHASE and message.reason_code == Reason.TICK_LEFT_OUT.code:
+                    self._reopen_missed_ticks(now)
+                return collection.add_refusal(message)
 
-    def _unplaced(self, message: Observation | Attestation | Refusal) -> Effects:
+    def _reject_unexpected(self, message: Observation | Attestation | Refusal) -> Effects:
         """Reject a response for a slot with no collector: a tick that is over or not due, or an untriggered phase."""
         tick = message.slot.tick
-        if self.ticking is None:
-            reason = Reason.PHASE_NOT_OPEN if tick == WHOLE else Reason.WRONG_TICK
-        elif tick == WHOLE:
+        if self.tick_tracker is None:
+            reason = Reason.PHASE_NOT_OPEN if tick == WHOLE_PHASE else Reason.WRONG_TICK
+        elif tick == WHOLE_PHASE:
             reason = Reason.SERIES_NOT_OVER
         else:
             reason = (
-                Reason.LATE if tick <= self.ticking.schedule.tick_at(self._tick_time) else Reason.TICK_NOT_DUE
+                Reason.LATE
+                if tick <= self.tick_tracker.schedule.tick_at(self._tick_time)
+                else Reason.TICK_NOT_DUE
             )
-        return (NoteProblem(message.operator, reason),)
+        return (RecordProblem(message.operator, reason),)
 
     def _is_nearly_due(self, tick: Tick) -> bool:
         """Return True if the tick is due within the clock tolerance. Operators' clocks may run slightly ahead."""
-        if self.ticking is None or not tick or tick in self.collections:
+        if self.tick_tracker is None or not tick or tick in self.collections:
             return False
-        open_soon = self.ticking.open_at(self._tick_time + TOLERANCE_S)
+        open_soon = self.tick_tracker.open_at(self._tick_time + TOLERANCE_S)
         return bool(open_soon) and tick == open_soon[-1]
 
-    def _recall_missed(self, now: float) -> None:
+    def _reopen_missed_ticks(self, now: float) -> None:
         """Reopen the abandoned ticks, because an operator reports that one of them was certified.
 
         Agents can resend their signatures from their journals. The series is not blocked in the meantime.
         """
-        if self.ticking is None:
+        if self.tick_tracker is None:
             return
-        for tick in sorted(self.ticking.given_up):
+        for tick in sorted(self.tick_tracker.abandoned):
             self._open_tick(tick, now)
 
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
     def _on_outcome(self, event: Event, now: float) -> Effects:
         match event:
-            case CertificateHolds(slot):
+            case CertificateVerified(slot):
                 return self._on_certified(event, slot.tick, now)
             case BadSigners(slot):
                 collection = self.collections.get(slot.tick)
-                return collection.bad_signers(event) if collection else ()
-            case ClockMoved(chain_time, tick_time):
+                return collection.drop_bad_signers(event) if collection else ()
+            case ChainTimeAdvanced(chain_time, tick_time):
                 if chain_time > self._chain_time:
-                    self._ask_early_refusers(now)
+                    self._retry_not_due_ticks(now)
                 self._chain_time = max(self._chain_time, chain_time)
-                self._follow_ticks(tick_time, now)
-            case Opened() if self.terms.is_declined:
-                return (NoteProblem(None, Reason.STREAM_DECLINED),)
+                self._advance_tick_clock(tick_time, now)
+            case SessionOpened() if self.terms.is_declined:
+                return (RecordProblem(None, Reason.STREAM_DECLINED),)
             case ConflictProven(operator, tick):
                 self._on_conflict(operator, tick)
-            case ResultArrived():
+            case ResultDelivered():
                 for collection in self.collections.values():
-                    collection.patience.ask_at_once(now)
+                    collection.timers.request_now(now)
             case ProofCostRead():
-                whole = self.collections.get(WHOLE)
+                whole = self.collections.get(WHOLE_PHASE)
                 if whole is not None:
-                    whole.patience.proof_cost = event
+                    whole.timers.proof_cost = event
             case SubmissionMined():
-                self._try_again_later(now)
+                self._schedule_resubmission(now)
             case SubmissionFailed(reason, detail):
                 return self._on_submission_failed(reason, detail, now)
-            case Woken(tick_time):
+            case TimerFired(tick_time):
                 self._wake_at = None
-                self._follow_ticks(tick_time, now)
+                self._advance_tick_clock(tick_time, now)
         return ()
 
     def _on_conflict(self, operator: Address, tick: Tick) -> None:
         if tick in self.collections:
             self.collections[tick].double_signers.add(operator)
-        elif self.ticking is not None and tick in self.ticking.answers:
-            answers = self.ticking.answers[tick]
-            objections = {**answers.objections, operator: Reason.CONFLICTING}
-            self.ticking.answers[tick] = replace(answers, objections=objections)
+        elif self.tick_tracker is not None and tick in self.tick_tracker.answers:
+            answers = self.tick_tracker.answers[tick]
+            objections = {**answers.rejections, operator: Reason.CONFLICTING}
+            self.tick_tracker.answers[tick] = replace(answers, rejections=objections)
 
-    def _follow_ticks(self, tick_time: float, now: float) -> None:
+    def _advance_tick_clock(self, tick_time: float, now: float) -> None:
         self._tick_time = max(self._tick_time, tick_time, self._chain_time)
-        if self.ticking is not None and tick_time:
-            change = self.ticking.schedule.next_change(self._tick_time)
-            self._next_tick_at = NEVER if change is None else now + change - self._tick_time + TIMER_S
+        if self.tick_tracker is not None and tick_time:
+            change = self.tick_tracker.schedule.next_change(self._tick_time)
+            self._next_tick_at = NEVER if change is None else now + change - self._tick_time + TIMER_MARGIN_S
 
-    def _ask_early_refusers(self, now: float) -> None:
+    def _retry_not_due_ticks(self, now: float) -> None:
         """Resend tick requests after a new block. Agents of earlier releases accept a tick only once chain time reaches
         it.
         """
         for tick, collection in self.collections.items():
-            if tick != WHOLE and Reason.TICK_NOT_DUE in collection.objections.values():
-                collection.patience.ask_at_once(now)
+            if tick != WHOLE_PHASE and Reason.TICK_NOT_DUE in collection.rejections.values():
+                collection.timers.request_now(now)
 
-    def _on_certified(self, event: CertificateHolds, tick: Tick, now: float) -> Effects:
+    def _on_certified(self, event: CertificateVerified, tick: Tick, now: float) -> Effects:
         collection = self.collections.get(tick)
         if collection is None:
             return ()
         undecided = collection.decision is None
-        effects = collection.certified(event)
+        effects = collection.on_certified(event)
         decision = collection.decision
         if not undecided or decision is None:
             return effects
-        if self.ticking is None or tick == WHOLE:
+        if self.tick_tracker is None or tick == WHOLE_PHASE:
             # Count the time that this node already waited as a backup, during which the leaders could have submitted.
             passed_s = max(0.0, self.terms.delay_s - (now - collection.opened_at))
-            self._submit_at = now + max(0.0, self._turns_before_mine() * self._turn_s - passed_s)
+            self._submit_at = now + max(0.0, self._rotation_position() * self._turn_s - passed_s)
             return effects
         certificate = TickCertificate(
             self.terms.slot,
             self.terms.operator_set,
             self.terms.inputs_hash,
-            self.ticking.add_certified(decision),
+            self.tick_tracker.add_certified(decision),
         )
-        stream_effects = (TellValue(decision),) if self.ticking.schedule.keeps_latest else ()
+        stream_effects = (PublishStreamValue(decision),) if self.tick_tracker.schedule.keeps_latest else ()
         return (*effects, PublishRequest(certificate), *stream_effects)
 
     def _on_submission_failed(self, reason: Reason, detail: str, now: float) -> Effects:
         self._reverted += reason is Reason.TRANSACTION_REVERTED
-        self._try_again_later(now, least_pause_s(reason))
-        whole = self.collections.get(WHOLE)
+        self._schedule_resubmission(now, min_backoff_s(reason))
+        whole = self.collections.get(WHOLE_PHASE)
         recovery = (
-            () if whole is None or reason not in UNFIT else whole.reinforce() or self._ask_absent(whole)
+            ()
+            if whole is None or reason not in RECERTIFY_REASONS
+            else whole.recertify() or self._request_non_signers(whole)
         )
-        return (NoteProblem(None, reason, detail), *recovery)
+        return (RecordProblem(None, reason, detail), *recovery)
 
-    def _ask_absent(self, whole: Collection) -> Effects:
+    def _request_non_signers(self, whole: ResponseCollector) -> Effects:
         """Request signatures from the non-signers again. Each extra signature makes a BN254 certificate cheaper."""
         table = self.terms.table
         if table.curve is not CurveType.BN254 or whole.is_certifying:
             return ()
         signed = whole.tally.answered | whole.tally.late.keys()
         absent = tuple(member.address for member in table.operators if member.address not in signed)
-        wanted = absent if len(absent) <= MAX_WANTED else ()
+        wanted = absent if len(absent) <= MAX_NAMED_RECIPIENTS else ()
         return (PublishRequest(self.terms.request(whole.slot, wanted)),) if absent else ()
 
-    def _try_again_later(self, now: float, least_s: float = 0.0) -> None:
+    def _schedule_resubmission(self, now: float, least_s: float = 0.0) -> None:
         """Schedule a resubmission with backoff, which takes place only if the session is still open by then.
 
         The session closes when the node reads the result's event. A transaction removed by a reorg is therefore resent,
         while one that only awaits confirmations fails in simulation and costs no gas.
         """
         if self.decision is not None and not self.past_deadline:
-            after_s = pause_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
+            after_s = backoff_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
             self._submit_at = now + max(after_s, least_s)
 
     # ── Reconciliation ────────────────────────────────────────────────────────────────────────────────────
 
-    def _sweep(self, now: float, answered: Tick) -> Effects:
+    def _reconcile(self, now: float, answered: Tick) -> Effects:
         """Return the effects that the current state calls for.
 
-        `answered` limits the pass to the tick that received responses. With `WHOLE`, every slot is reconciled.
+        `answered` limits the pass to the tick that received responses. With `WHOLE_PHASE`, every slot is reconciled.
         """
         if self.past_deadline:
             return self._close()
@@ -317,85 +321,87 @@ class PhaseSession:
             return ()
         if (decision := self.decision) is not None:
             return self._submit(decision, now)
-        if answered != WHOLE or (self.ticking is None and self.collections):
+        if answered != WHOLE_PHASE or (self.tick_tracker is None and self.collections):
             # Reconcile only this tick. After a restart all operators respond for all ticks, and full passes would take
             # minutes.
             collection = self.collections.get(answered)
             if collection is None:
                 return ()
-            effects = collection.sweep(now, self._time_in(answered))
-            return effects + self._wake(now, collection.patience.wake_at)
+            effects = collection.reconcile(now, self._round_clock(answered))
+            return effects + self._schedule_wakeup(now, collection.timers.wake_at)
         effects = self._settle_ticks(now)
-        series = None if self.ticking is None else self.ticking.series(self._tick_time)
+        series = None if self.tick_tracker is None else self.tick_tracker.series(self._tick_time)
         self._open_collections(now, series)
         for tick, collection in self.collections.items():
-            effects += collection.sweep(now, self._time_in(tick), series if tick == WHOLE else None)
-        wakes = [collection.patience.wake_at for collection in self.collections.values()]
-        return effects + self._wake(now, min((self._next_tick_at, *wakes)))
+            effects += collection.reconcile(
+                now, self._round_clock(tick), series if tick == WHOLE_PHASE else None
+            )
+        wakes = [collection.timers.wake_at for collection in self.collections.values()]
+        return effects + self._schedule_wakeup(now, min((self._next_tick_at, *wakes)))
 
     def _open_collections(self, now: float, series: ProposedSeries | None) -> None:
         terms, started_at = self.terms, self.terms.started_at
-        if self.ticking is None:
-            agreement = Agreement.OBSERVATIONS if terms.plan.observes else Agreement.HANDLER
-            self._open(WHOLE, agreement, Rounds(started_at, terms.length_s), now)
+        if self.tick_tracker is None:
+            agreement = AgreementMode.OBSERVATIONS if terms.plan.observes else AgreementMode.HANDLER
+            self._open(WHOLE_PHASE, agreement, RoundSchedule(started_at, terms.length_s), now)
             return
         if series is not None:
-            self._open(WHOLE, Agreement.SERIES, Rounds(started_at, terms.length_s), now)
+            self._open(WHOLE_PHASE, AgreementMode.SERIES, RoundSchedule(started_at, terms.length_s), now)
             return
-        for tick in self.ticking.open_at(self._tick_time):
+        for tick in self.tick_tracker.open_at(self._tick_time):
             self._open_tick(tick, now)
 
     def _open_tick(self, tick: Tick, now: float) -> None:
-        if self.ticking is not None:
-            schedule = self.ticking.schedule
-            if tick not in self.collections and self.ticking.is_over(tick, self._tick_time):
-                self._recalled.add(tick)
-            rounds = Rounds(schedule.due(tick), schedule.interval_s)
-            self._open(tick, Agreement.OBSERVATIONS, rounds, now)
+        if self.tick_tracker is not None:
+            schedule = self.tick_tracker.schedule
+            if tick not in self.collections and self.tick_tracker.is_over(tick, self._tick_time):
+                self._recovered_ticks.add(tick)
+            rounds = RoundSchedule(schedule.due(tick), schedule.interval_s)
+            self._open(tick, AgreementMode.OBSERVATIONS, rounds, now)
 
-    def _open(self, tick: Tick, agreement: Agreement, rounds: Rounds, now: float) -> None:
+    def _open(self, tick: Tick, agreement: AgreementMode, rounds: RoundSchedule, now: float) -> None:
         if tick not in self.collections:
             slot = self.terms.slot.at_tick(tick)
-            self.collections[tick] = Collection(self.terms, self.pace, slot, agreement, rounds, now)
+            self.collections[tick] = ResponseCollector(self.terms, self.pace, slot, agreement, rounds, now)
 
     def _settle_ticks(self, now: float) -> Effects:
         """Abandon ticks that expired without quorum, and release the collectors of finished ticks."""
-        if self.ticking is None:
+        if self.tick_tracker is None:
             return ()
         effects: Effects = ()
         for tick, collection in list(self.collections.items()):
-            if tick == WHOLE or not self.ticking.is_over(tick, self._tick_time):
+            if tick == WHOLE_PHASE or not self.tick_tracker.is_over(tick, self._tick_time):
                 continue
             if collection.decision is not None:
-                self._let_go(tick)
+                self._release_tick(tick)
             elif (
-                self.ticking.is_missed(tick, self._tick_time, self._chain_time)
+                self.tick_tracker.is_missed(tick, self._tick_time, self._chain_time)
                 and now >= collection.opened_at + self.pace.recall_s
                 and not collection.is_certifying
             ):
                 # The `recall_s` wait lets agents resend signatures for a tick that was certified before a restart.
-                self._let_go(tick)
-                if tick not in self.ticking.given_up:
-                    self.ticking.given_up.add(tick)
+                self._release_tick(tick)
+                if tick not in self.tick_tracker.abandoned:
+                    self.tick_tracker.abandoned.add(tick)
                     effects += (
-                        NoteProblem(None, Reason.TICK_MISSED, f"Tick {tick}."),
-                        *collection.silent(),
+                        RecordProblem(None, Reason.TICK_MISSED, f"Tick {tick}."),
+                        *collection.report_non_responders(),
                     )
-        self.ticking.forget_old(self._tick_time)
+        self.tick_tracker.prune(self._tick_time)
         return effects
 
-    def _let_go(self, tick: Tick) -> None:
-        responses = self.heard_of(tick)
+    def _release_tick(self, tick: Tick) -> None:
+        responses = self.tick_responses(tick)
         del self.collections[tick]
-        self._recalled.discard(tick)
-        if self.ticking is not None and responses is not None:
-            self.ticking.answers[tick] = responses
+        self._recovered_ticks.discard(tick)
+        if self.tick_tracker is not None and responses is not None:
+            self.tick_tracker.answers[tick] = responses
 
     def _submit(self, decision: Decision, now: float) -> Effects:
         if self._submit_at is None:
             return ()
         if now < self._submit_at:
-            return self._wake(now, self._submit_at)
+            return self._schedule_wakeup(now, self._submit_at)
         self._submit_at = None
         is_contested, self._was_submitted = self._is_contested(now), True
         return (Submit(decision.slot.round, decision.result, decision.certificate, is_contested),)
@@ -407,9 +413,9 @@ class PhaseSession:
         terms = self.terms
         if terms.aggregators == (terms.me,):
             return False
-        is_first = bool(terms.aggregators) and not self._turns_before_mine()
+        is_first = bool(terms.aggregators) and not self._rotation_position()
         # Also use local time: chain time stalls while the RPC node is down, but the backups' timers keep running.
-        waited_s = max(self._chain_time - terms.started_at, now - self.collections[WHOLE].opened_at)
+        waited_s = max(self._chain_time - terms.started_at, now - self.collections[WHOLE_PHASE].opened_at)
         return self._was_submitted or not is_first or waited_s >= self._turn_s
 
     def _close(self) -> Effects:
@@ -420,14 +426,16 @@ class PhaseSession:
         if self._is_closed:
             return ()
         self._is_closed = True
-        silent = tuple(note for collection in self.collections.values() for note in collection.silent())
+        silent = tuple(
+            note for collection in self.collections.values() for note in collection.report_non_responders()
+        )
         if self.terms.slot.kind is ContractKind.TASK:
-            return (NoteProblem(None, Reason.TASK_EXPIRED), *silent)
+            return (RecordProblem(None, Reason.TASK_EXPIRED), *silent)
         if self.decision is None and not self.terms.started.waiting:
-            return (NoteProblem(None, Reason.QUORUM_NOT_REACHED), *silent)
+            return (RecordProblem(None, Reason.QUORUM_NOT_REACHED), *silent)
         return silent
 
-    def _wake(self, now: float, at: float) -> Effects:
+    def _schedule_wakeup(self, now: float, at: float) -> Effects:
         if at == NEVER or (self._wake_at is not None and self._wake_at <= at):
             return ()
         self._wake_at = at
@@ -438,7 +446,7 @@ class PhaseSession:
     @property
     def decision(self) -> Decision | None:
         """The certified result to submit, or None before quorum."""
-        whole = self.collections.get(WHOLE)
+        whole = self.collections.get(WHOLE_PHASE)
         return None if whole is None else whole.decision
 
     @property
@@ -447,17 +455,17 @@ class PhaseSession:
         return self.decision is not None and self._submit_at is None
 
     @property
-    def latest(self) -> Collection | None:
+    def latest(self) -> ResponseCollector | None:
         """The collector for the whole phase or series if it exists, otherwise that of the latest tick."""
         if not self.collections:
             return None
-        return self.collections[WHOLE if WHOLE in self.collections else max(self.collections)]
+        return self.collections[WHOLE_PHASE if WHOLE_PHASE in self.collections else max(self.collections)]
 
-    def heard_of(self, tick: Tick) -> TickAnswers | None:
+    def tick_responses(self, tick: Tick) -> TickResponses | None:
         """Return the responses received while a tick was open, or None if this node was not collecting them then."""
-        if tick in self.collections and tick not in self._recalled:
-            return answers_in(self.collections[tick])
-        return None if self.ticking is None else self.ticking.answers.get(tick)
+        if tick in self.collections and tick not in self._recovered_ticks:
+            return summarize_responses(self.collections[tick])
+        return None if self.tick_tracker is None else self.tick_tracker.answers.get(tick)
 
     def signers(self) -> frozenset[Address]:
         """Return the signers of the decided result, including late ones. Before quorum, return all signers."""
@@ -466,47 +474,52 @@ class PhaseSession:
             return frozenset()
         if latest.decision is None:
             return latest.tally.answered
-        late = (operator for operator, reason in latest.objections.items() if reason is Reason.LATE)
+        late = (operator for operator, reason in latest.rejections.items() if reason is Reason.LATE)
         return frozenset((*latest.tally.signers_of(latest.decision.digest), *late))
 
-    def silent(self) -> set[Address]:
+    def non_responders(self) -> set[Address]:
         """Return the members that have neither signed nor rejected the whole phase."""
-        whole = self.collections.get(WHOLE)
-        return set() if whole is None else whole.missing()
+        whole = self.collections.get(WHOLE_PHASE)
+        return set() if whole is None else whole.pending_operators()
 
-    def asked(self) -> frozenset[Address]:
+    def expected_signers(self) -> frozenset[Address]:
         """Return the members expected to sign, which excludes those that cannot execute the phase speculatively."""
         latest, members = self.latest, self.terms.table.members
-        if latest is None or not self.terms.is_ahead:
+        if latest is None or not self.terms.is_speculative:
             return members
-        unable = {operator for operator, reason in latest.objections.items() if reason is Reason.NOT_AHEAD}
+        unable = {operator for operator, reason in latest.rejections.items() if reason is Reason.NOT_AHEAD}
         return members - unable - (latest.in_other_round - latest.tally.answered - self.signers())
 
     @property
-    def is_hopeless(self) -> bool:
+    def is_speculation_blocked(self) -> bool:
         """True if the session is speculative and too many operators have refused for it to reach quorum."""
-        whole = self.collections.get(WHOLE)
-        return self.terms.is_ahead and whole is not None and whole.decision is None and whole.is_hopeless
+        whole = self.collections.get(WHOLE_PHASE)
+        return (
+            self.terms.is_speculative
+            and whole is not None
+            and whole.decision is None
+            and whole.is_quorum_unreachable
+        )
 
     @property
-    def is_unsuited(self) -> bool:
+    def is_speculation_unsupported(self) -> bool:
         """True if operators reject speculation for a cause that other executions of the workflow may share."""
-        return self.is_hopeless and not self.collections[WHOLE].used_up
+        return self.is_speculation_blocked and not self.collections[WHOLE_PHASE].signed_stale_forecast
 
     @property
-    def next_round_ahead(self) -> Round | None:
+    def next_speculative_round(self) -> Round | None:
         """The round in which to speculate again, if a failed forecast has used this one up and another is left."""
-        if not self.is_hopeless or self.is_unsuited or self.terms.plan.observes:
+        if not self.is_speculation_blocked or self.is_speculation_unsupported or self.terms.plan.observes:
             return None
-        following = Round(self.terms.round_ahead + 1)
-        return following if following in HANDLER_ROUNDS_AHEAD else None
+        following = Round(self.terms.speculative_round + 1)
+        return following if following in SPECULATIVE_HANDLER_ROUNDS else None
 
     @property
     def chain_time(self) -> ChainTime:
         """The latest chain time that the session has received."""
         return self._chain_time
 
-    def _time_in(self, tick: Tick) -> float:
+    def _round_clock(self, tick: Tick) -> float:
         """Return the clock that determines the slot's rounds: tick time for a tick, otherwise chain time."""
         return self._tick_time if tick else self._chain_time
 
@@ -519,8 +532,8 @@ class PhaseSession:
     def _turn_s(self) -> float:
         return self.terms.turn_s(self.pace, self.terms.started.deadline - self._chain_time)
 
-    def _turns_before_mine(self) -> int:
+    def _rotation_position(self) -> int:
         terms, slot = self.terms, self.terms.slot
-        if terms.is_ahead:
+        if terms.is_speculative:
             return 0  # The node that certified the preceding phases submits the speculative ones too.
         return len(aggregators_before(terms.me, terms.aggregators, slot.execution_id, slot.phase_index))

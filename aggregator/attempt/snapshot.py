@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from aggregator.attempt.collection import Collection
-from aggregator.attempt.session import WHOLE, PhaseSession
-from aggregator.attempt.ticks import TickAnswers
+from aggregator.attempt.collection import ResponseCollector
+from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
+from aggregator.attempt.ticks import TickResponses
 from aggregator.status_types import (
     AttemptStatus,
     DigestStatus,
@@ -28,7 +28,7 @@ def snapshot(
     on-chain.
     """
     terms, latest, decision = session.terms, session.latest, session.decision
-    signed = _signed(latest)
+    signed = _digests_by_operator(latest)
     return {
         "execution": "0x" + terms.slot.execution_id.hex(),
         "phase": terms.slot.phase_index,
@@ -37,39 +37,41 @@ def snapshot(
         "type": terms.phase.phase_type.name,
         "attempt": terms.slot.attempt,
         "waiting": terms.started.waiting,
-        "ahead": terms.is_ahead,
+        "ahead": terms.is_speculative,
         "unmined": decision is not None and not is_over,
         "operator_set": str(terms.operator_set),
         "reference_timestamp": terms.started.reference_timestamp,
         "deadline": terms.started.deadline,
         "threshold_bps": terms.phase.consensus_threshold,
         "total_weights": [str(weight) for weight in terms.table.total_weights],
-        "observed_weights": _observed(latest),
-        "digests": [] if latest is None else [_digest(latest, digest) for digest in latest.tally.digests],
+        "observed_weights": _observed_weights(latest),
+        "digests": []
+        if latest is None
+        else [_digest_status(latest, digest) for digest in latest.tally.digests],
         "decided": None if decision is None else "0x" + decision.digest.hex(),
         "result": None if decision is None else "0x" + decision.result.hex(),
         "operators": [
-            _operator(latest, operator, signed.get(operator.address, []))
+            _operator_status(latest, operator, signed.get(operator.address, []))
             for operator in terms.table.operators
         ],
         "tick": 0 if latest is None else latest.slot.tick,
-        "ticks": _ticks(session, ticks),
+        "ticks": _ticks_status(session, ticks),
     }
 
 
-def _observed(latest: Collection | None) -> list[str] | None:
+def _observed_weights(latest: ResponseCollector | None) -> list[str] | None:
     if latest is None or not latest.observes:
         return None
     return [str(weight) for weight in latest.observed_weight]
 
 
-def _ticks(session: PhaseSession, known: list[TickStatus] | None) -> TicksStatus | None:
-    if session.ticking is None:
+def _ticks_status(session: PhaseSession, known: list[TickStatus] | None) -> TicksStatus | None:
+    if session.tick_tracker is None:
         return None
-    schedule = session.ticking.schedule
+    schedule = session.tick_tracker.schedule
     return {
         "scheduled": schedule.ticks,
-        "certified": session.ticking.count,
+        "certified": session.tick_tracker.count,
         "interval_s": schedule.interval_s,
         "known": list(known_ticks(session)) if known is None else known,
     }
@@ -77,15 +79,18 @@ def _ticks(session: PhaseSession, known: list[TickStatus] | None) -> TicksStatus
 
 def known_ticks(session: PhaseSession) -> Iterator[TickStatus]:
     """Yield the status of each finished tick, or nothing if the phase has no ticks."""
-    ticking = session.ticking
+    ticking = session.tick_tracker
     if ticking is None:
         return
     terms, schedule = ticking.terms, ticking.schedule
     size = len(terms.table.operators)
     # Ticks that were still open at the deadline count as missed.
-    cut_short = set(session.collections) - {WHOLE} if session.past_deadline else set()
-    for tick in sorted({*ticking.certified, *ticking.given_up, *cut_short}):
-        certified, answers = ticking.certified.get(Tick(tick)), _answers(session.heard_of(Tick(tick)))
+    cut_short = set(session.collections) - {WHOLE_PHASE} if session.past_deadline else set()
+    for tick in sorted({*ticking.certified, *ticking.abandoned, *cut_short}):
+        certified, answers = (
+            ticking.certified.get(Tick(tick)),
+            _tick_responses_status(session.tick_responses(Tick(tick))),
+        )
         if certified is None:
             yield {"tick": tick, "due": schedule.due(tick), "missed": True, "answers": answers}
             continue
@@ -106,7 +111,7 @@ def known_ticks(session: PhaseSession) -> Iterator[TickStatus]:
         }
 
 
-def _answers(responses: TickAnswers | None) -> TickAnswersStatus | None:
+def _tick_responses_status(responses: TickResponses | None) -> TickAnswersStatus | None:
     if responses is None:
         return None
     return {
@@ -120,11 +125,11 @@ def _answers(responses: TickAnswers | None) -> TickAnswersStatus | None:
             }
             for digest, signed in responses.signed.items()
         ],
-        "reasons": {str(address): reason.code for address, reason in responses.objections.items()},
+        "reasons": {str(address): reason.code for address, reason in responses.rejections.items()},
     }
 
 
-def _digest(collection: Collection, digest: Digest) -> DigestStatus:
+def _digest_status(collection: ResponseCollector, digest: Digest) -> DigestStatus:
     return {
         "digest": "0x" + digest.hex(),
         "round": collection.candidate(digest).slot.round,
@@ -133,7 +138,7 @@ def _digest(collection: Collection, digest: Digest) -> DigestStatus:
     }
 
 
-def _signed(collection: Collection | None) -> dict[Address, list[str]]:
+def _digests_by_operator(collection: ResponseCollector | None) -> dict[Address, list[str]]:
     """Return the digests that each operator has signed."""
     signed: dict[Address, list[str]] = {}
     if collection is not None:
@@ -143,7 +148,9 @@ def _signed(collection: Collection | None) -> dict[Address, list[str]]:
     return signed
 
 
-def _operator(collection: Collection | None, operator: Member, signed: list[str]) -> OperatorStatus:
+def _operator_status(
+    collection: ResponseCollector | None, operator: Member, signed: list[str]
+) -> OperatorStatus:
     observation = rejection = None
     if collection is not None:
         observation = collection.observations.get(operator.address)

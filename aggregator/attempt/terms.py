@@ -3,7 +3,7 @@
 from collections.abc import Hashable
 from dataclasses import dataclass
 
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
@@ -11,15 +11,15 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, PhaseIndex, Round
 from hourglass.workflow.phases import PLANS, PhasePlan
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_conditions import DecidedByCode
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import awaited_deliveries, decided
+from hourglass.workflow.trigger_rules import awaited_deliveries, evaluate_from_results
 from messages.types import PhaseRequest
 
 
 @dataclass(frozen=True, slots=True)
-class AttemptTerms:
+class AttemptContext:
     """The fixed parameters of a phase attempt: its inputs, operator table, deadline and aggregators."""
 
     me: Address
@@ -33,7 +33,7 @@ class AttemptTerms:
     trigger_data: bytes | None
     table: AnyTable
     aggregators: tuple[Address, ...]
-    like: Hashable = None
+    gas_estimate_key: Hashable = None
     """Gas estimate cache key: attempts with equal keys cost the same gas to complete. None if that is unknown."""
     delay_s: float = 0.0
     """How long this node waited as a backup before opening the attempt.
@@ -47,11 +47,11 @@ class AttemptTerms:
     """True for an unsponsored stream, which this node declines because it could occupy the operators for days."""
     certified: tuple[PhaseCertificate, ...] | None = None
     """The unmined certificates that will start this phase, or None if it has already started on-chain."""
-    round_ahead: Round = FIRST_ROUND_AHEAD
+    speculative_round: Round = FIRST_SPECULATIVE_ROUND
     """The round in which a handler's result is signed speculatively."""
 
     @property
-    def is_ahead(self) -> bool:
+    def is_speculative(self) -> bool:
         """True if the attempt runs speculatively, before the phase has started on-chain."""
         return self.certified is not None
 
@@ -76,7 +76,7 @@ class AttemptTerms:
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
-        return decided(condition, self.dependency_results) is not True
+        return evaluate_from_results(condition, self.dependency_results) is not True
 
     @property
     def awaits_delivery(self) -> bool:
@@ -91,12 +91,12 @@ class AttemptTerms:
         """Seconds from the attempt's start to its deadline: the phase timeout, capped by the execution's deadline."""
         return self.started.deadline - self.started_at
 
-    def turn_s(self, pace: Pace, left_s: float) -> float:
+    def turn_s(self, pace: TimingConfig, left_s: float) -> float:
         """Return the length of one aggregator's submission turn, with `left_s` seconds until the deadline.
 
         A turn is long enough to mine a transaction, provided that the deadline leaves time for every aggregator's turn.
         """
-        return pace.turn_of(len(self.aggregators), left_s)
+        return pace.turn_length_s(len(self.aggregators), left_s)
 
     def request(self, slot: ObservationSlot, wanted: tuple[Address, ...] = ()) -> PhaseRequest:
         """Build the request for the attempt's slot or one of its ticks, addressed to `wanted`, or to all if empty."""
@@ -111,5 +111,5 @@ class AttemptTerms:
             wanted=wanted,
             aggregator=self.me,
             certified=self.certified,
-            round=None if self.round_ahead == FIRST_ROUND_AHEAD else self.round_ahead,
+            round=None if self.speculative_round == FIRST_SPECULATIVE_ROUND else self.speculative_round,
         )

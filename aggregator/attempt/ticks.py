@@ -3,14 +3,14 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from aggregator.attempt.collection import Collection
+from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import Decision, ProposedSeries
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.ticks import CertifiedTick, bitmap
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, Round, Tick
-from hourglass.workflow.series import CertifiedValue, TickSchedule, ended_at, tick_schedule_of
-from hourglass.workflow.streams import KEPT_TICKS, StreamValue
+from hourglass.workflow.series import CertifiedValue, TickSchedule, final_tick, tick_schedule_of
+from hourglass.workflow.streams import RETAINED_TICKS, StreamValue
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,20 +23,20 @@ class SignedValue:
 
 
 @dataclass(frozen=True, slots=True)
-class TickAnswers:
+class TickResponses:
     """The summary of a tick's responses that is kept after its collector is released."""
 
     observers: tuple[Address, ...]
     signed: Mapping[Digest, SignedValue]
-    objections: Mapping[Address, Reason]
+    rejections: Mapping[Address, Reason]
     """The reason why each operator's response is missing or was rejected. Operators absent from all fields were silent.
     """
 
 
-def answers_in(collection: Collection) -> TickAnswers:
+def summarize_responses(collection: ResponseCollector) -> TickResponses:
     """Summarize the responses that a collector has received so far."""
     tally = collection.tally
-    return TickAnswers(
+    return TickResponses(
         tuple(collection.observations),
         {
             digest: SignedValue(
@@ -46,20 +46,20 @@ def answers_in(collection: Collection) -> TickAnswers:
             )
             for digest in tally.digests
         },
-        collection.objections | dict.fromkeys(collection.double_signers, Reason.CONFLICTING),
+        collection.rejections | dict.fromkeys(collection.double_signers, Reason.CONFLICTING),
     )
 
 
 @dataclass(slots=True)
-class Ticking:
+class TickTracker:
     """The outcome of each tick. After a restart, it is rebuilt from the signatures that agents resend."""
 
-    terms: AttemptTerms
+    terms: AttemptContext
     schedule: TickSchedule = field(init=False)
     certified: dict[Tick, CertifiedTick] = field(default_factory=dict)
-    given_up: set[Tick] = field(default_factory=set)
+    abandoned: set[Tick] = field(default_factory=set)
     """Ticks that ended without a quorum. The series records them as missed."""
-    answers: dict[Tick, TickAnswers] = field(default_factory=dict)
+    answers: dict[Tick, TickResponses] = field(default_factory=dict)
     """The responses to finished ticks, except ticks that ended before this node requested them."""
     _values: dict[Tick, CertifiedValue] = field(default_factory=dict)
 
@@ -74,7 +74,7 @@ class Ticking:
         return tuple(
             Tick(tick)
             for tick in range(self._first_kept(due), due + 1)
-            if tick not in self.certified and tick not in self.given_up
+            if tick not in self.certified and tick not in self.abandoned
         )
 
     def is_over(self, tick: Tick, now: float) -> bool:
@@ -89,7 +89,7 @@ class Ticking:
         """
         if self.schedule.keeps_latest:
             return self.is_over(tick, now)
-        has_ended = ended_at(self.schedule, self._values, now) is not None
+        has_ended = final_tick(self.schedule, self._values, now) is not None
         return self.is_over(tick, chain_time) or (has_ended and self.is_over(tick, now))
 
     def add_certified(self, decision: Decision) -> CertifiedTick:
@@ -104,7 +104,7 @@ class Ticking:
             decision.certificate.signature_bytes,
         )
         self.certified[tick] = certified_tick
-        self.given_up.discard(tick)
+        self.abandoned.discard(tick)
         self._values[tick] = self.schedule.certified_value(decision.result)
         return certified_tick
 
@@ -114,24 +114,24 @@ class Ticking:
         latest = self._values[max(self._values)] if self._values else None
         return latest.count if isinstance(latest, StreamValue) else len(self.certified)
 
-    def forget_old(self, now: float) -> None:
+    def prune(self, now: float) -> None:
         """Prune a stream's history to its recent ticks and latest value. Other phases keep every tick."""
         first = self._first_kept(self.schedule.tick_at(now))
         newest = max(self.certified, default=Tick(0))
         for known in (self.certified, self._values, self.answers):
             for tick in [tick for tick in known if tick < first and tick != newest]:
                 del known[tick]
-        self.given_up = {tick for tick in self.given_up if tick >= first}
+        self.abandoned = {tick for tick in self.abandoned if tick >= first}
 
     def _first_kept(self, due: int) -> int:
-        return max(1, due - KEPT_TICKS + 1) if self.schedule.keeps_latest else 1
+        return max(1, due - RETAINED_TICKS + 1) if self.schedule.keeps_latest else 1
 
     def series(self, now: float) -> ProposedSeries | None:
         """Return the complete series once it has ended and every tick is settled, otherwise None."""
-        last = ended_at(self.schedule, self._values, now)
+        last = final_tick(self.schedule, self._values, now)
         if last is None:
             return None
-        settled = self.certified.keys() | self.given_up
+        settled = self.certified.keys() | self.abandoned
         if any(Tick(tick) not in settled for tick in range(self._first_kept(last), last + 1)):
             return None
         if self.schedule.keeps_latest:

@@ -12,14 +12,14 @@ from typing import Any
 
 from aggregator.attempt.events import (
     AttestationReceived,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
     Effect,
     Event,
     ObservationReceived,
-    Opened,
     PublishRequest,
     RefusalReceived,
+    SessionOpened,
     SignProposal,
     Submit,
 )
@@ -44,14 +44,14 @@ class Step(StrEnum):
     MINED = "mined"
 
 
-BEGINS: Mapping[type[Event | Effect], Step] = {
-    Opened: Step.OPENED,
+STEP_STARTED_BY: Mapping[type[Event | Effect], Step] = {
+    SessionOpened: Step.OPENED,
     PublishRequest: Step.ASKED,
     ObservationReceived: Step.FIRST_OBSERVATION,
     SignProposal: Step.PROPOSED,
     AttestationReceived: Step.FIRST_ATTESTATION,
     Certify: Step.QUORUM,
-    CertificateHolds: Step.CERTIFIED,
+    CertificateVerified: Step.CERTIFIED,
     Submit: Step.SUBMITTED,
 }
 
@@ -68,7 +68,7 @@ class StepTimes:
 
     def note(self, occurrence: Event | Effect, now: float) -> None:
         """Record the step that this event or effect starts, if any."""
-        step = BEGINS.get(type(occurrence))
+        step = STEP_STARTED_BY.get(type(occurrence))
         if step is None:
             return
         self.at.setdefault(step, now)
@@ -76,7 +76,7 @@ class StepTimes:
             self.at[Step.LAST_ATTESTATION] = now
 
     @property
-    def answered_s(self) -> tuple[float, ...]:
+    def quorum_latency_s(self) -> tuple[float, ...]:
         """The time from the first request to quorum as a 1-tuple, or an empty tuple before quorum."""
         return (self.at[Step.QUORUM] - self.at[Step.ASKED],) if Step.QUORUM in self.at else ()
 
@@ -86,15 +86,15 @@ class StepTimes:
         return {step.value: self.at[step] - opened for step in Step if step in self.at}
 
 
-MAX_ANSWERS = 2_048
+MAX_RESPONSES_PER_SESSION = 2_048
 """Maximum responses recorded per session: enough for six operators to observe and sign 168 ticks."""
-MIN_ANSWERS = 4
+MIN_RESPONSES_PER_OPERATOR = 4
 """Responses always kept per operator, however large the set: an observation and a signature for two rounds."""
 SHORT_HASH_BYTES = 8
 """Length of the hash that distinguishes values for display. It is too short to serve as proof."""
 
 
-class Said(StrEnum):
+class ResponseKind(StrEnum):
     """The type of an operator's response."""
 
     OBSERVED = "observed"
@@ -103,10 +103,10 @@ class Said(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class TimedAnswer:
+class ResponseRecord:
     """The fields that distinguish one of an operator's responses from its others."""
 
-    said: Said
+    said: ResponseKind
     tick: Tick
     round: Round
     about: str
@@ -116,25 +116,25 @@ class TimedAnswer:
 
 
 @dataclass(slots=True)
-class AnswerTimes:
+class ResponseTimes:
     """The event loop time at which each response to a session arrived, by operator."""
 
     table: AnyTable
-    at: dict[Address, dict[TimedAnswer, float]] = field(default_factory=dict)
-    _latest: tuple[bytes, TimedAnswer] | None = None
+    at: dict[Address, dict[ResponseRecord, float]] = field(default_factory=dict)
+    _latest: tuple[bytes, ResponseRecord] | None = None
     """The last signed result and its record, cached because most operators sign the same result."""
 
-    def heard(self, event: Event, now: float) -> None:
+    def record(self, event: Event, now: float) -> None:
         """Record a response's arrival time, ignoring duplicates and operators outside the table."""
         match event:
             case ObservationReceived(message):
                 about = short_hash(message.observation.value)
-                response = TimedAnswer(Said.OBSERVED, tick_of(message.slot), Round(0), about)
+                response = ResponseRecord(ResponseKind.OBSERVED, tick_of(message.slot), Round(0), about)
             case AttestationReceived(message):
-                response = self._signed(message.slot, message.result)
+                response = self._attestation_record(message.slot, message.result)
             case RefusalReceived(message):
-                response = TimedAnswer(
-                    Said.REFUSED, tick_of(message.slot), Round(0), message.reason_code, message.detail
+                response = ResponseRecord(
+                    ResponseKind.REFUSED, tick_of(message.slot), Round(0), message.reason_code, message.detail
                 )
             case _:
                 return
@@ -142,15 +142,17 @@ class AnswerTimes:
             return
         known = self.at.setdefault(message.operator, {})
         known.setdefault(response, now)
-        if len(known) > max(MIN_ANSWERS, MAX_ANSWERS // len(self.table.operators)):
+        if len(known) > max(
+            MIN_RESPONSES_PER_OPERATOR, MAX_RESPONSES_PER_SESSION // len(self.table.operators)
+        ):
             del known[next(iter(known))]
 
-    def _signed(self, slot: Slot, result: bytes) -> TimedAnswer:
+    def _attestation_record(self, slot: Slot, result: bytes) -> ResponseRecord:
         if self._latest is not None:
             before, response = self._latest
             if result == before and (response.tick, response.round) == (slot.tick, slot.round):
                 return response
-        response = TimedAnswer(Said.SIGNED, slot.tick, slot.round, short_hash(result))
+        response = ResponseRecord(ResponseKind.SIGNED, slot.tick, slot.round, short_hash(result))
         self._latest = result, response
         return response
 
@@ -158,12 +160,14 @@ class AnswerTimes:
         """Return the seconds from `opened` to the first signature of each operator that signed."""
         # Responses are stored in arrival order.
         signed = {
-            operator: next((at for response, at in known.items() if response.said is Said.SIGNED), None)
+            operator: next(
+                (at for response, at in known.items() if response.said is ResponseKind.SIGNED), None
+            )
             for operator, known in self.at.items()
         }
         return {operator: at - opened for operator, at in signed.items() if at is not None}
 
-    def told(self, opened: float) -> list[dict[str, Any]]:
+    def as_data(self, opened: float) -> list[dict[str, Any]]:
         """Return the responses as JSON-compatible data in arrival order, with times in seconds since `opened`."""
         responses = [
             (at, operator, response) for operator, known in self.at.items() for response, at in known.items()
@@ -183,5 +187,5 @@ class AnswerTimes:
 
 
 def short_hash(value: bytes) -> str:
-    """Return the 16-digit hexadecimal hash that identifies a value in `TimedAnswer.about`."""
+    """Return the 16-digit hexadecimal hash that identifies a value in `ResponseRecord.about`."""
     return blake2b(value, digest_size=SHORT_HASH_BYTES).hexdigest()

@@ -17,16 +17,16 @@ from hashlib import sha256
 from pathlib import Path
 
 from hourglass.errors import ConfigError
-from hourglass.monitoring.status_server import is_loopback, name_in
+from hourglass.monitoring.status_server import host_name, is_loopback
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_open
+from hourglass.secrets.files import read_plaintext_secret
 
-POLICY = (
+CONTENT_SECURITY_POLICY = (
     "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
     "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 HEADERS = {
-    "Content-Security-Policy": POLICY,
+    "Content-Security-Policy": CONTENT_SECURITY_POLICY,
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "same-origin",
     "Cross-Origin-Opener-Policy": "same-origin",
@@ -34,14 +34,14 @@ HEADERS = {
     "Cache-Control": "no-store",
 }
 """Security headers that restrict what browsers may load into a console page and do with it."""
-MIN_TOKEN = 16
+MIN_TOKEN_LENGTH = 16
 """Minimum token length in characters, long enough to resist guessing over a network."""
 COOKIE = "hourglass-console"
 """Prefix of the session cookie's name."""
 SESSION_S = 12 * 3_600
 """Lifetime of a login session: 12 hours."""
 BEARER = "Bearer "
-PASSED_ON = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
+PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 """Headers that reveal a proxied request, which would otherwise look local."""
 
 
@@ -65,19 +65,19 @@ class ConsoleAccess:
         """Load the token from `file`. Raises ConfigError(KEY_UNUSABLE) if the file has no usable token."""
         if file is None:
             return cls()
-        token = read_open(file).encode()
-        if len(token) < MIN_TOKEN:
+        token = read_plaintext_secret(file).encode()
+        if len(token) < MIN_TOKEN_LENGTH:
             raise ConfigError(
                 Reason.KEY_UNUSABLE,
-                f"`console.token_file`: {file} has fewer than {MIN_TOKEN} characters. Generate a token with "
+                f"`console.token_file`: {file} has fewer than {MIN_TOKEN_LENGTH} characters. Generate a token with "
                 f"`openssl rand -hex 32 > {file}`.",
             )
         return cls(token)
 
-    def judge(self, headers: Mapping[str, str], cookie: str, peer: str | None) -> Admission:
+    def authorize(self, headers: Mapping[str, str], cookie: str, peer: str | None) -> Admission:
         """Decide whether to admit a request, given its headers, session cookie and remote address (`peer`)."""
         if self.token is None:
-            is_direct = not any(name in headers for name in PASSED_ON)
+            is_direct = not any(name in headers for name in PROXY_HEADERS)
             is_local = is_direct and _is_local(headers.get("Host", ""), peer)
             return Admission.ALLOWED if is_local else Admission.LOCAL_ONLY
         presented = headers.get("Authorization", "")
@@ -88,7 +88,7 @@ class ConsoleAccess:
     @property
     def cookie(self) -> str:
         """The session cookie's name. It depends on the token, because browsers share a host's cookies across ports."""
-        return f"{COOKIE}-{self._proof('')[:8]}"
+        return f"{COOKIE}-{self._mac('')[:8]}"
 
     def is_token(self, presented: str) -> bool:
         """Compare `presented` with the token in constant time."""
@@ -97,14 +97,14 @@ class ConsoleAccess:
     def session(self) -> str:
         """Return a new session cookie value for a user who has entered the token."""
         expires_at = str(int(time.time()) + SESSION_S)
-        return f"{expires_at}.{self._proof(expires_at)}"
+        return f"{expires_at}.{self._mac(expires_at)}"
 
     def _is_session(self, cookie: str) -> bool:
         expires_at, _, proof = cookie.partition(".")
-        genuine = hmac.compare_digest(_bytes(proof), self._proof(expires_at).encode())
+        genuine = hmac.compare_digest(_bytes(proof), self._mac(expires_at).encode())
         return genuine and int(expires_at) > time.time()
 
-    def _proof(self, expires_at: str) -> str:
+    def _mac(self, expires_at: str) -> str:
         return hmac.new(self.token or b"", b"console session until " + _bytes(expires_at), sha256).hexdigest()
 
     def __repr__(self) -> str:
@@ -117,5 +117,5 @@ def _bytes(presented: str) -> bytes:
 
 
 def _is_local(host: str, peer: str | None) -> bool:
-    name = name_in(host)
+    name = host_name(host)
     return is_loopback(peer or "") and (name == "localhost" or is_loopback(name))

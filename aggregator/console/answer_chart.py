@@ -9,9 +9,9 @@ from itertools import accumulate, groupby
 from operator import add
 from typing import Any
 
-from aggregator.attempt.timings import Said, short_hash
-from aggregator.console.formats import OperatorNames, letter, seconds
-from hourglass.records.result_text import read
+from aggregator.attempt.timings import ResponseKind, short_hash
+from aggregator.console.formats import OperatorNames, result_label, seconds
+from hourglass.records.result_text import decode_for_display
 from hourglass.records.status_answers import CountedAnswers, Snapshot
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.speculation import round_name
@@ -26,19 +26,19 @@ MAX_ROWS = 100
 """Maximum number of operator rows. The operators with the most stake are drawn."""
 MARGIN = 1.08
 """Ratio of the axis length to the time of the latest response."""
-SHORTEST_S = 0.05
-NARROWEST = 1 / 500
+MIN_AXIS_S = 0.05
+MIN_STEP_WIDTH = 1 / 500
 """Minimum step width as a fraction of the axis. Closer responses are merged, as 1,000 operators may sign at once."""
 STEPS = ("quorum", "certified")
 """The attempt steps drawn as vertical lines. Later steps depend on the chain rather than on operators."""
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerMark:
+class ResponseMark:
     """A marker for one response in an operator's row."""
 
     x: float
-    said: Said
+    said: ResponseKind
     result: int | None
     """Zero-based index of the signed result, or None if the response signs none of the results shown."""
     text: str
@@ -51,7 +51,7 @@ class OperatorRow:
     operator: str
     name: str
     share: float
-    answers: tuple[AnswerMark, ...]
+    answers: tuple[ResponseMark, ...]
     observed: str
     """The value that the operator observed, or an empty string."""
     signed: bool
@@ -81,7 +81,7 @@ class Label:
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerChart:
+class ResponseChart:
     """The chart of one phase attempt."""
 
     scale: tuple[Label, ...]
@@ -105,7 +105,7 @@ class AnswerChart:
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
-def chart_of(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> AnswerChart:
+def build_chart(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> ResponseChart:
     """Build the chart for the attempt's current slot, whose tallied responses are in `counted`."""
     responses = [response for response in phase["answers"] if response["tick"] == phase["tick"]]
     # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
@@ -115,7 +115,7 @@ def chart_of(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> 
     began = 0.0 if phase["ticks"] is None else min((response["at_s"] for response in responses), default=0.0)
     latest = max([response["at_s"] for response in responses] + [at for at, _ in steps], default=began)
     waited_s = phase["open_s"] if phase["is_waiting"] and phase["ticks"] is None else 0.0
-    length_s = max(SHORTEST_S, (latest - began) * MARGIN, waited_s)
+    length_s = max(MIN_AXIS_S, (latest - began) * MARGIN, waited_s)
 
     def position(at_s: float) -> float:
         return min(1.0, max(0.0, (at_s - began) / length_s))
@@ -123,10 +123,10 @@ def chart_of(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> 
     numbers = {
         (short_hash(result.result), result.round): number for number, result in enumerate(counted.results)
     }
-    heaviest = sorted(counted.weights, key=lambda operator: -counted.part(counted.weights[operator]))[
+    heaviest = sorted(counted.weights, key=lambda operator: -counted.min_share(counted.weights[operator]))[
         :MAX_ROWS
     ]
-    marks: dict[Address, list[AnswerMark]] = {operator: [] for operator in heaviest}
+    marks: dict[Address, list[ResponseMark]] = {operator: [] for operator in heaviest}
     seen: dict[Address, float] = {}
     # Signers with no recorded time are counted from the start.
     signed = [dict.fromkeys(signers, 0.0) for signers in counted.results.values()]
@@ -135,62 +135,65 @@ def chart_of(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> 
         operator, x, kind = (
             Address.parse(response["operator"]),
             position(response["at_s"]),
-            Said(response["said"]),
+            ResponseKind(response["said"]),
         )
-        number = numbers.get((response["about"], response["round"])) if kind is Said.SIGNED else None
-        if kind is Said.OBSERVED:
+        number = numbers.get((response["about"], response["round"])) if kind is ResponseKind.SIGNED else None
+        if kind is ResponseKind.OBSERVED:
             seen[operator] = x
         elif number is not None and operator in signed[number]:
             signed[number][operator] = x
         if operator in marks:
-            marks[operator].insert(0, AnswerMark(x, kind, number, _words(response, number, began)))
+            marks[operator].insert(
+                0, ResponseMark(x, kind, number, _describe_response(response, number, began))
+            )
     rows = tuple(
-        _row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]))
+        _operator_row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]))
         for operator, answer in counted.answers.by_operator.items()
         if operator in marks or answer.problem or not answer.signed
     )
-    return AnswerChart(
-        tuple(_scale(length_s)),
+    return ResponseChart(
+        tuple(_axis_labels(length_s)),
         tuple(Label(position(at), step) for at, step in steps),
-        tuple(_stake(counted, since) for since in signed),
-        _stake(counted, seen),
+        tuple(_stake_curve(counted, since) for since in signed),
+        _stake_curve(counted, seen),
         rows,
         len(counted.weights),
         phase["is_waiting"],
     )
 
 
-def _words(answer: Mapping[str, Any], number: int | None, began: float) -> str:
+def _describe_response(answer: Mapping[str, Any], number: int | None, began: float) -> str:
     when = f"after {seconds(answer['at_s'] - began)}"
-    match Said(answer["said"]):
-        case Said.OBSERVED:
+    match ResponseKind(answer["said"]):
+        case ResponseKind.OBSERVED:
             return f"observed {when}"
-        case Said.SIGNED:
+        case ResponseKind.SIGNED:
             signed_text = (
-                f"in {round_name(answer['round'])}" if number is None else f"result {letter(number)}"
+                f"in {round_name(answer['round'])}" if number is None else f"result {result_label(number)}"
             )
             return f"signed {signed_text} {when}"
-        case Said.REFUSED:
+        case ResponseKind.REFUSED:
             return f"refused {when}: {answer['about']}"
 
 
-def _stake(counted: CountedAnswers, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
+def _stake_curve(counted: CountedAnswers, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
     """Build a stake curve. `since` gives the axis position from which each operator's stake counts."""
     ordered = sorted(since, key=lambda operator: since[operator])
     together = [
-        list(operators) for _, operators in groupby(ordered, lambda operator: since[operator] // NARROWEST)
+        list(operators)
+        for _, operators in groupby(ordered, lambda operator: since[operator] // MIN_STEP_WIDTH)
     ]
     begins = [since[operators[0]] for operators in together]
     stakes = map(counted.stake, together)
     behind = accumulate(stakes, lambda total, added: tuple(map(add, total, added)), initial=counted.stake(()))
-    shares = list(map(counted.part, behind))
+    shares = list(map(counted.min_share, behind))
     return tuple(map(StakeStep, begins, [*begins[1:], 1.0], shares, shares[1:]))
 
 
-def _row(
+def _operator_row(
     operator: Address,
     counted: CountedAnswers,
-    marks: Iterable[AnswerMark],
+    marks: Iterable[ResponseMark],
     names: OperatorNames,
     in_tick: bool,
 ) -> OperatorRow:
@@ -199,10 +202,10 @@ def _row(
     reason = None if problem is None else problem.reason
     return OperatorRow(
         str(operator),
-        names.shown(operator),
-        counted.part(counted.weights[operator]),
+        names.display_name(operator),
+        counted.min_share(counted.weights[operator]),
         tuple(marks),
-        "" if observed is None else read(observed, of_tick=in_tick).text,
+        "" if observed is None else decode_for_display(observed, of_tick=in_tick).text,
         bool(answer.signed),
         reason.summary if reason else problem.code if problem else "",
         reason.advice if reason else "",
@@ -210,7 +213,7 @@ def _row(
     )
 
 
-def _scale(length_s: float) -> Iterable[Label]:
+def _axis_labels(length_s: float) -> Iterable[Label]:
     step = next((interval for interval in SCALES_S if length_s / interval <= MAX_LABELS), SCALES_S[-1])
     return (
         Label(number * step / length_s, seconds(number * step)) for number in range(int(length_s / step) + 1)

@@ -8,25 +8,31 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from aggregator.console.answer_chart import AnswerChart, OperatorRow, chart_of
-from aggregator.console.formats import FULL_BPS, OperatorNames, letter, percent
+from aggregator.console.answer_chart import OperatorRow, ResponseChart, build_chart
+from aggregator.console.formats import FULL_BPS, OperatorNames, percent, result_label
 from hourglass.records.answers import SignedResult
-from hourglass.records.result_text import MAX_CHARACTERS, Reading, alike, cut, read
-from hourglass.records.status_answers import CountedAnswers, Snapshot, counted, raw
+from hourglass.records.result_text import (
+    MAX_CHARACTERS,
+    DecodedResult,
+    common_prefix_length,
+    decode_for_display,
+    truncate,
+)
+from hourglass.records.status_answers import CountedAnswers, Snapshot, decode_hex, tally_snapshot
 
 MAX_NAMES = 12
 """Maximum number of operators named in one sentence."""
-MAX_AT_ONCE = 400
+MAX_FULL_VALUE_CHARS = 400
 """Maximum characters of a value shown in full. For longer values, only the part around a difference is shown."""
-AROUND = 100
+DIFF_CONTEXT_CHARS = 100
 """Characters of context shown on each side of a difference."""
 PER_CENT = 100
-SHOWN_OTHERWISE = ("operators", "answers", "ticks")
+OMITTED_STATUS_KEYS = ("operators", "answers", "ticks")
 """Status keys left out of the view, because they can hold thousands of responses and are shown in other forms."""
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
+class TextSegment:
     """A segment of a value's text, and whether it differs from the leading result."""
 
     text: str
@@ -40,7 +46,7 @@ class ResultView:
     letter: str
     signed: SignedResult
     form: str
-    pieces: tuple[Piece, ...]
+    pieces: tuple[TextSegment, ...]
     """The value's text, with the segments that differ from the leading result marked."""
     distance: str
     share: float
@@ -52,7 +58,7 @@ class TickView:
     """A finished tick of a CONTINUOUS phase."""
 
     number: int
-    value: Reading | None
+    value: DecodedResult | None
     """The certified value, or None if the tick was missed."""
     share: float
 
@@ -62,11 +68,11 @@ class AttemptView:
     """The data that the template needs to render one phase attempt."""
 
     status: Snapshot
-    """The attempt's status API data, without the keys in `SHOWN_OTHERWISE`."""
+    """The attempt's status API data, without the keys in `OMITTED_STATUS_KEYS`."""
     is_decided: bool
     results: tuple[ResultView, ...]
     """The signed results, with the leading result first."""
-    chart: AnswerChart
+    chart: ResponseChart
     ticks: tuple[TickView, ...]
     scheduled: int
     """The maximum number of ticks, or 0 for a phase without ticks."""
@@ -95,10 +101,10 @@ class AttemptView:
             if row.reason or not row.signed:
                 grouped.setdefault(row.reason or "No response yet.", []).append(row)
         ordered = sorted(grouped.items(), key=lambda group: -sum(row.share for row in group[1]))
-        return tuple(f"{_listed(rows)}: {reason}" for reason, rows in ordered)
+        return tuple(f"{_format_operators(rows)}: {reason}" for reason, rows in ordered)
 
 
-def _listed(rows: Sequence[OperatorRow]) -> str:
+def _format_operators(rows: Sequence[OperatorRow]) -> str:
     """Format operators as a list, naming those with the most stake and summarizing the rest."""
     ordered = sorted(rows, key=lambda row: -row.share)
     names = [f"{row.name} ({percent(row.share)})" for row in ordered[:MAX_NAMES]]
@@ -110,58 +116,66 @@ def _listed(rows: Sequence[OperatorRow]) -> str:
 
 def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
     """Build the view of an attempt from its entry in `GET /executions/{id}`."""
-    responses = counted(status)
-    readings = [read(result.result, of_tick=bool(status["tick"])) for result in responses.results]
+    responses = tally_snapshot(status)
+    readings = [
+        decode_for_display(result.result, of_tick=bool(status["tick"])) for result in responses.results
+    ]
     results = [
         ResultView(
-            letter(number),
+            result_label(number),
             result,
             readings[number].form,
-            compared(readings[number], readings[0]),
-            distance(readings[number], readings[0]),
+            highlight_difference(readings[number], readings[0]),
+            format_difference(readings[number], readings[0]),
             responses.share(signers),
-            tuple(map(names.shown, signers)),
+            tuple(map(names.display_name, signers)),
         )
         for number, (result, signers) in enumerate(responses.results.items())
     ]
     ticks = status["ticks"]["known"] if status["ticks"] else ()
     return AttemptView(
-        {name: value for name, value in status.items() if name not in SHOWN_OTHERWISE},
+        {name: value for name, value in status.items() if name not in OMITTED_STATUS_KEYS},
         responses.is_decided,
         tuple(results),
-        chart_of(status, responses, names),
-        tuple(_tick(tick, responses) for tick in ticks),
+        build_chart(status, responses, names),
+        tuple(_tick_view(tick, responses) for tick in ticks),
         status["ticks"]["scheduled"] if status["ticks"] else 0,
     )
 
 
-def _tick(tick: Mapping[str, Any], responses: CountedAnswers) -> TickView:
+def _tick_view(tick: Mapping[str, Any], responses: CountedAnswers) -> TickView:
     if tick["missed"]:
         return TickView(tick["tick"], None, 0.0)
     return TickView(
-        tick["tick"], read(raw(tick["value"])), responses.part(tuple(map(int, tick["signed_weights"])))
+        tick["tick"],
+        decode_for_display(decode_hex(tick["value"])),
+        responses.min_share(tuple(map(int, tick["signed_weights"]))),
     )
 
 
 # ── Differences between results ───────────────────────────────────────────────────────────────────────────
 
 
-def compared(value: Reading, reference: Reading) -> tuple[Piece, ...]:
+def highlight_difference(value: DecodedResult, reference: DecodedResult) -> tuple[TextSegment, ...]:
     """Split a value's text into segments, marking the one that differs from `reference`."""
     text, reference_text = value.whole, reference.whole
     if text == reference_text:
-        return (Piece(value.text, False),)
-    before = alike(text, reference_text)
-    end = len(text) - alike(text[before:][::-1], reference_text[before:][::-1])
+        return (TextSegment(value.text, False),)
+    before = common_prefix_length(text, reference_text)
+    end = len(text) - common_prefix_length(text[before:][::-1], reference_text[before:][::-1])
     head, tail = text[:before], text[end:]
-    if len(text) > MAX_AT_ONCE:
-        head = head if len(head) <= AROUND else "…" + head[-AROUND:]
-        tail = cut(tail, AROUND)
-    pieces = (Piece(head, False), Piece(cut(text[before:end], MAX_CHARACTERS), True), Piece(tail, False))
+    if len(text) > MAX_FULL_VALUE_CHARS:
+        head = head if len(head) <= DIFF_CONTEXT_CHARS else "…" + head[-DIFF_CONTEXT_CHARS:]
+        tail = truncate(tail, DIFF_CONTEXT_CHARS)
+    pieces = (
+        TextSegment(head, False),
+        TextSegment(truncate(text[before:end], MAX_CHARACTERS), True),
+        TextSegment(tail, False),
+    )
     return tuple(piece for piece in pieces if piece.text)
 
 
-def distance(value: Reading, reference: Reading) -> str:
+def format_difference(value: DecodedResult, reference: DecodedResult) -> str:
     """Format the difference between two numeric values, as in “−3 (−0.06 %)”. Empty if equal or not numeric."""
     if value.number is None or reference.number is None or value.number == reference.number:
         return ""

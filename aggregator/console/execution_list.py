@@ -9,9 +9,9 @@ from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import WorkflowId
 
-PAGE = 50
+PAGE_SIZE = 50
 """Executions per page."""
-MAX_QUERY = 200
+MAX_QUERY_LENGTH = 200
 FILTERS = {
     "running": ExecutionStatus.RUNNING,
     "completed": ExecutionStatus.COMPLETED,
@@ -36,7 +36,9 @@ class Search:
         page = params.get("page", "1")
         number = int(page) if page.isascii() and page.isdigit() and len(page) < 9 else 1
         state = params.get("state", "")
-        return cls(params.get("q", "").strip()[:MAX_QUERY], state if state in FILTERS else "", max(1, number))
+        return cls(
+            params.get("q", "").strip()[:MAX_QUERY_LENGTH], state if state in FILTERS else "", max(1, number)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +57,7 @@ class ExecutionList:
     @property
     def pages(self) -> int:
         """The number of pages, at least 1."""
-        return max(1, -(-self.count // PAGE))
+        return max(1, -(-self.count // PAGE_SIZE))
 
 
 def find(history: History, search: Search) -> ExecutionList:
@@ -71,11 +73,11 @@ def find(history: History, search: Search) -> ExecutionList:
     shown = (
         matching if wanted is None else [execution for execution in matching if execution.status is wanted]
     )
-    page = min(search.page, max(1, -(-len(shown) // PAGE)))
-    start = (page - 1) * PAGE
+    page = min(search.page, max(1, -(-len(shown) // PAGE_SIZE)))
+    start = (page - 1) * PAGE_SIZE
     return ExecutionList(
         Search(search.query, search.state, page),
-        tuple(islice(reversed(shown), start, start + PAGE)),
+        tuple(islice(reversed(shown), start, start + PAGE_SIZE)),
         len(shown),
         len(everything),
         {name: counts[status] for name, status in FILTERS.items()},

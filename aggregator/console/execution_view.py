@@ -9,15 +9,22 @@ from dataclasses import dataclass
 from typing import Any
 
 from aggregator.console.attempt_view import AttemptView
-from aggregator.console.formats import EXECUTIONS, PHASES, Icon, OperatorNames, ShownState, state_of
-from aggregator.console.overview import Bar, Events, PhaseGraph, Times, bars_of, graph_of
+from aggregator.console.formats import (
+    EXECUTIONS,
+    PHASES,
+    DisplayState,
+    Icon,
+    OperatorNames,
+    phase_display_state,
+)
+from aggregator.console.overview import Bar, Events, PhaseGraph, Times, build_gantt_chart, build_phase_graph
 from hourglass.chain.contract_errors import reason_not_started
 from hourglass.reasons import Reason
-from hourglass.records.approvals import approval_states, given_in
-from hourglass.records.result_text import Reading, read
-from hourglass.records.status_answers import Snapshot, by_phase, progress, raw
+from hourglass.records.approvals import approval_states, parse_approvals
+from hourglass.records.result_text import DecodedResult, decode_for_display
+from hourglass.records.status_answers import Snapshot, by_phase, decode_hex, describe_progress
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.drawing.diagram import duration, share
+from hourglass.workflow.drawing.diagram import format_duration, format_threshold
 from hourglass.workflow.events import (
     PhaseFailed,
     WorkflowCancelled,
@@ -27,8 +34,8 @@ from hourglass.workflow.events import (
 from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, PhaseIndex
 
-ENDS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
-TAKES_RESULT = [PHASES[status] for status in OPEN]
+EXECUTION_END_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
+OPEN_STATES = [PHASES[status] for status in OPEN]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +44,12 @@ class PhaseSection:
 
     index: int
     name: str
-    state: ShownState
+    state: DisplayState
     terms: tuple[str, ...]
     """Labels for the phase's type, operator set, threshold and timeout."""
     attempts: tuple[AttemptView, ...]
     """The attempts that the aggregator still has in memory, latest first."""
-    result: Reading | None = None
+    result: DecodedResult | None = None
     bars: tuple[Bar, ...] = ()
     deadline: ChainTime | None = None
     """The deadline, while the phase is waiting for a result."""
@@ -60,10 +67,10 @@ class ExecutionPage:
 
     execution_id: ExecutionId
     name: str
-    state: ShownState
+    state: DisplayState
     phases: tuple[PhaseSection, ...]
     execution: ExecutionState | None = None
-    payload: Reading | None = None
+    payload: DecodedResult | None = None
     started: ChainTime | None = None
     ended: ChainTime | None = None
     length: str = ""
@@ -93,18 +100,18 @@ def execution_page(
     `definition` is None if the chain read timed out. `status` is the response of `GET /executions/{id}`, and
     `remembered` holds the views of its attempts.
     """
-    started, ended = span_of(events, times)
+    started, ended = execution_time_span(events, times)
     as_of = now if ended is None else ended
     known = by_phase(attempt.status for attempt in remembered)
     states = tuple(
         _with_progress(state, known.get(index))
-        for index, state in enumerate(states_of(execution, definition, as_of))
+        for index, state in enumerate(phase_states(execution, definition, as_of))
     )
-    chart = bars_of(
+    chart = build_gantt_chart(
         events, times, as_of, [attempt.status for attempt in remembered], [state.icon for state in states]
     )
 
-    def phase(index: PhaseIndex, shown: ShownState) -> PhaseSection:
+    def phase(index: PhaseIndex, shown: DisplayState) -> PhaseSection:
         state = execution.phase(index)
         phase_attempts = [attempt for attempt in remembered if attempt.status["phase"] == index]
         planned = definition.phases[index] if definition else None
@@ -121,18 +128,18 @@ def execution_page(
             if phase_attempts
             else f"phase {index}",
             state=shown,
-            terms=_terms(planned) if planned else (),
+            terms=_phase_labels(planned) if planned else (),
             attempts=tuple(reversed(phase_attempts)),
-            result=None if state.completed is None else read(state.completed.result),
+            result=None if state.completed is None else decode_for_display(state.completed.result),
             bars=chart.bars.get(index, ()),
-            deadline=state.started.deadline if state.started and shown in TAKES_RESULT else None,
+            deadline=state.started.deadline if state.started and shown in OPEN_STATES else None,
             start_failure=reason_not_started(errors[-1])
             if state.status is PhaseStatus.FAILED and errors
             else None,
             notes=tuple(note for noted, note in notes if noted == index),
             approvals=tuple(
                 approval.sentence(names.given)
-                for approval in approval_states(planned, given_in(status["approvals"], index))
+                for approval in approval_states(planned, parse_approvals(status["approvals"], index))
             )
             if planned and state.status in OPEN
             else (),
@@ -144,50 +151,52 @@ def execution_page(
         state=EXECUTIONS[execution.status],
         phases=tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states)),
         execution=execution,
-        payload=read(execution.payload),
+        payload=decode_for_display(execution.payload),
         started=started,
         ended=ended,
         length=chart.length,
-        graph=graph_of(definition, states) if definition else None,
+        graph=build_phase_graph(definition, states) if definition else None,
     )
 
 
-def states_of(
+def phase_states(
     execution: ExecutionState, definition: WorkflowDefinition | None, as_of: ChainTime
-) -> tuple[ShownState, ...]:
+) -> tuple[DisplayState, ...]:
     """Return the display state of every phase. Without the definition, stop at the last phase that has started."""
     size = len(definition.phases) if definition else max(execution.phases, default=-1) + 1
-    return tuple(state_of(execution, PhaseIndex(index), as_of) for index in range(size))
+    return tuple(phase_display_state(execution, PhaseIndex(index), as_of) for index in range(size))
 
 
-def _with_progress(state: ShownState, known: Snapshot | None) -> ShownState:
+def _with_progress(state: DisplayState, known: Snapshot | None) -> DisplayState:
     """Return the on-chain state, or a more advanced one if this aggregator has progress that is not mined yet."""
     progress_text = (
-        progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
+        describe_progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
     )
-    return ShownState(Icon.RUNNING, progress_text[0].upper() + progress_text[1:]) if progress_text else state
+    return (
+        DisplayState(Icon.RUNNING, progress_text[0].upper() + progress_text[1:]) if progress_text else state
+    )
 
 
-def span_of(events: Events, times: Times) -> tuple[ChainTime | None, ChainTime | None]:
+def execution_time_span(events: Events, times: Times) -> tuple[ChainTime | None, ChainTime | None]:
     """Return an execution's start and end timestamps. Each is None if it has not happened or is unknown."""
     if not events:
         return None, None
     last_block, last = events[-1]
-    return times.get(events[0][0]), times.get(last_block) if isinstance(last, ENDS) else None
+    return times.get(events[0][0]), times.get(last_block) if isinstance(last, EXECUTION_END_EVENTS) else None
 
 
-def _terms(phase: PhaseDefinition) -> tuple[str, ...]:
+def _phase_labels(phase: PhaseDefinition) -> tuple[str, ...]:
     return (
         phase.phase_type.name,
         f"operator set {phase.operator_set_id}",
-        f"{share(phase.consensus_threshold)} within {duration(phase.timeout_s)}",
+        f"{format_threshold(phase.consensus_threshold)} within {format_duration(phase.timeout_s)}",
     )
 
 
 # ── TaskMailbox tasks ─────────────────────────────────────────────────────────────────────────────────────
 
 
-def task_state(is_decided: bool, deadline: ChainTime, now: ChainTime) -> ShownState:
+def task_state(is_decided: bool, deadline: ChainTime, now: ChainTime) -> DisplayState:
     """Return a task's display state from this aggregator's own data, without querying the mailbox."""
     if is_decided:
         return PHASES[PhaseStatus.COMPLETED]
@@ -204,7 +213,7 @@ def task_page(task: ExecutionId, attempts: Sequence[AttemptView], now: ChainTime
         state=state,
         terms=(f"operator set {latest['operator_set'].rpartition('/')[2]}",),
         attempts=tuple(reversed(attempts)),
-        result=read(raw(latest["result"])) if latest["result"] else None,
+        result=decode_for_display(decode_hex(latest["result"])) if latest["result"] else None,
         deadline=latest["deadline"] if state.icon is Icon.RUNNING else None,
     )
     return ExecutionPage(task, "TaskMailbox task", state, (phase,))

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from hourglass.workflow.drawing.diagram import duration
+from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 
@@ -23,11 +23,11 @@ def percent(part: float) -> str:
 def seconds(length_s: float) -> str:
     """Format a duration, for example 0.31 s, 12.4 s, 3 min 20 s or 2 h 5 min."""
     if length_s >= 60:
-        return duration(round(length_s))
+        return format_duration(round(length_s))
     return f"{length_s:.{1 if length_s >= 1 else 3}f}".rstrip("0").rstrip(".") + " s"
 
 
-def letter(number: int) -> str:
+def result_label(number: int) -> str:
     """Return the label A, B, … for a result index, so that results are distinguishable without color."""
     return chr(ord("A") + number) if number < 26 else f"#{number + 1}"
 
@@ -45,7 +45,7 @@ class OperatorNames:
 
     given: Mapping[str, str]
 
-    def shown(self, address: Address | str) -> str:
+    def display_name(self, address: Address | str) -> str:
         """Return the operator's display name, or its shortened address if it has none."""
         return self.given.get(str(address)) or short(str(address))
 
@@ -66,7 +66,7 @@ class Icon(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class ShownState:
+class DisplayState:
     """The icon and label with which the console displays a state."""
 
     icon: Icon
@@ -74,27 +74,27 @@ class ShownState:
 
 
 PHASES = {
-    PhaseStatus.PENDING: ShownState(Icon.WAITING, "Not started"),
-    PhaseStatus.ACTIVE: ShownState(Icon.RUNNING, "Running"),
-    PhaseStatus.COMPLETED: ShownState(Icon.DONE, "Completed"),
-    PhaseStatus.FAILED: ShownState(Icon.FAILED, "Could not start"),
-    PhaseStatus.CONDITIONAL_WAITING: ShownState(Icon.RUNNING, "Waiting for trigger"),
-    PhaseStatus.TIMED_OUT: ShownState(Icon.FAILED, "Timed out"),
-    PhaseStatus.SKIPPED: ShownState(Icon.STOPPED, "Skipped"),
+    PhaseStatus.PENDING: DisplayState(Icon.WAITING, "Not started"),
+    PhaseStatus.ACTIVE: DisplayState(Icon.RUNNING, "Running"),
+    PhaseStatus.COMPLETED: DisplayState(Icon.DONE, "Completed"),
+    PhaseStatus.FAILED: DisplayState(Icon.FAILED, "Could not start"),
+    PhaseStatus.CONDITIONAL_WAITING: DisplayState(Icon.RUNNING, "Waiting for trigger"),
+    PhaseStatus.TIMED_OUT: DisplayState(Icon.FAILED, "Timed out"),
+    PhaseStatus.SKIPPED: DisplayState(Icon.STOPPED, "Skipped"),
 }
-CUT_SHORT = ShownState(Icon.STOPPED, "Interrupted")
+INTERRUPTED = DisplayState(Icon.STOPPED, "Interrupted")
 """The display state of a phase that was still open when its execution ended."""
 EXECUTIONS = {
-    ExecutionStatus.NONE: ShownState(Icon.WAITING, "Unknown"),
-    ExecutionStatus.RUNNING: ShownState(Icon.RUNNING, "Running"),
-    ExecutionStatus.COMPLETED: ShownState(Icon.DONE, "Completed"),
-    ExecutionStatus.FAILED: ShownState(Icon.FAILED, "Failed"),
-    ExecutionStatus.CANCELLED: ShownState(Icon.STOPPED, "Cancelled"),
+    ExecutionStatus.NONE: DisplayState(Icon.WAITING, "Unknown"),
+    ExecutionStatus.RUNNING: DisplayState(Icon.RUNNING, "Running"),
+    ExecutionStatus.COMPLETED: DisplayState(Icon.DONE, "Completed"),
+    ExecutionStatus.FAILED: DisplayState(Icon.FAILED, "Failed"),
+    ExecutionStatus.CANCELLED: DisplayState(Icon.STOPPED, "Cancelled"),
 }
 
 
-def state_of(execution: ExecutionState, index: PhaseIndex, as_of: ChainTime) -> ShownState:
+def phase_display_state(execution: ExecutionState, index: PhaseIndex, as_of: ChainTime) -> DisplayState:
     """Return a phase's display state at `as_of`, which is the execution's end time or the current time."""
     status = status_at(execution.phase(index), as_of)
     is_over = execution.status is not ExecutionStatus.RUNNING
-    return CUT_SHORT if is_over and status in OPEN else PHASES[status]
+    return INTERRUPTED if is_over and status in OPEN else PHASES[status]

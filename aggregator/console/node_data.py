@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
-from aggregator.metrics import Worked
+from aggregator.metrics import MonitoredAttempt
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.port import Block
 from hourglass.workflow.definition import WorkflowDefinition
@@ -22,7 +22,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 
-PATIENCE_S = 0.1
+READ_TIMEOUT_S = 0.1
 
 
 class ConsoleNode(Protocol):
@@ -49,11 +49,11 @@ class ConsoleNode(Protocol):
         """Return the extensions' notes on the phases of an execution."""
         ...
 
-    def over(self) -> Sequence[Worked]:
+    def closed_attempts(self) -> Sequence[MonitoredAttempt]:
         """Return the closed phase attempts and tasks that are still in memory, oldest first."""
         ...
 
-    def plain_tasks(self) -> Sequence[Worked] | None:
+    def mailbox_tasks(self) -> Sequence[MonitoredAttempt] | None:
         """Return the open and recent TaskMailbox tasks, oldest first, or None if the node serves no tasks."""
         ...
 
@@ -79,8 +79,8 @@ class ConsoleData:
 
     async def definitions(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, WorkflowDefinition]:
         """Return the workflow definitions that are cached or can be read within the timeout."""
-        return await self.source.definitions.look_up(ids, PATIENCE_S)
+        return await self.source.definitions.look_up(ids, READ_TIMEOUT_S)
 
     async def times(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
         """Return the block timestamps that are cached or can be read within the timeout."""
-        return await self.source.times.look_up(blocks, PATIENCE_S)
+        return await self.source.times.look_up(blocks, READ_TIMEOUT_S)

@@ -5,19 +5,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from aggregator.attempt.session import WHOLE
-from aggregator.attempt.timings import Said, Step
+from aggregator.attempt.session import WHOLE_PHASE
+from aggregator.attempt.timings import ResponseKind, Step
 from aggregator.console.formats import OperatorNames, seconds
-from aggregator.metrics import Worked
+from aggregator.metrics import MonitoredAttempt
 from hourglass.reasons import Reason
-from hourglass.records.scores import MEDIAN, MOST, NEARLY_ALL, percentile
-from hourglass.records.standings import Standing
+from hourglass.records.scores import MEDIAN, P95, P99, percentile
+from hourglass.records.standings import ParticipationOutcome
 from hourglass.workflow.identifiers import Address, Tick
 
-MAX_LOOKED_AT = 8_000
+MAX_RESPONSES_EVALUATED = 8_000
 """Maximum operator responses evaluated in total. With very large operator sets, fewer phases are included."""
 SECOND_MS = 1_000
-PERCENTILES = {"median": MEDIAN, "p95": MOST, "p99": NEARLY_ALL}
+PERCENTILES = {"median": MEDIAN, "p95": P95, "p99": P99}
 
 
 @dataclass(slots=True)
@@ -29,7 +29,7 @@ class OperatorSummary:
     evidence: int
     """The number of equivocations recorded against the operator."""
     sets: set[str] = field(default_factory=set)
-    standings: list[tuple[Standing, str]] = field(default_factory=list)
+    standings: list[tuple[ParticipationOutcome, str]] = field(default_factory=list)
     """The operator's participation outcome in each phase, with the phase's label, oldest first."""
     reasons: Counter[Reason] = field(default_factory=Counter)
     """Counts of the reasons why the operator's responses were missing or rejected."""
@@ -44,7 +44,10 @@ class OperatorSummary:
     @property
     def signed(self) -> int:
         """The number of phases that the operator signed, including late signatures."""
-        return sum(outcome in (Standing.IN_TIME, Standing.LATE) for outcome, _ in self.standings)
+        return sum(
+            outcome in (ParticipationOutcome.IN_TIME, ParticipationOutcome.LATE)
+            for outcome, _ in self.standings
+        )
 
     @property
     def latency(self) -> Mapping[str, str]:
@@ -53,8 +56,8 @@ class OperatorSummary:
         return {name: seconds(value / SECOND_MS) for name, value in values.items() if value is not None}
 
 
-def operators_of(
-    closed: Sequence[Worked], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
+def summarize_operators(
+    closed: Sequence[MonitoredAttempt], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
 ) -> Iterator[list[OperatorSummary]]:
     """Summarize operators over the closed phases that had at least one signature.
 
@@ -63,21 +66,23 @@ def operators_of(
     """
     accused = Counter(equivocation["operator"] for equivocation in evidence)
     rows: dict[Address, OperatorSummary] = {}
-    for attempt in _latest(closed):
+    for attempt in _recent_signed_attempts(closed):
         for member in attempt.session.terms.table.operators:
             operator = member.address
             if operator not in rows:
-                rows[operator] = OperatorSummary(operator, names.shown(operator), accused[str(operator)])
-        _take(attempt, rows)
+                rows[operator] = OperatorSummary(
+                    operator, names.display_name(operator), accused[str(operator)]
+                )
+        _add_attempt(attempt, rows)
         yield []
     active_rows = [row for row in rows.values() if row.asked]
     yield sorted(active_rows, key=lambda row: (row.signed / row.asked, row.name))
 
 
-def _latest(closed: Sequence[Worked]) -> Sequence[Worked]:
-    """Return the most recent signed phases that fit within `MAX_LOOKED_AT`, oldest first."""
-    kept: list[Worked] = []
-    budget = MAX_LOOKED_AT
+def _recent_signed_attempts(closed: Sequence[MonitoredAttempt]) -> Sequence[MonitoredAttempt]:
+    """Return the most recent signed phases that fit within `MAX_RESPONSES_EVALUATED`, oldest first."""
+    kept: list[MonitoredAttempt] = []
+    budget = MAX_RESPONSES_EVALUATED
     for attempt in reversed(closed):
         budget -= len(attempt.session.terms.table.operators)
         if budget < 0 and kept:
@@ -87,32 +92,32 @@ def _latest(closed: Sequence[Worked]) -> Sequence[Worked]:
     return kept[::-1]
 
 
-def _take(attempt: Worked, rows: Mapping[Address, OperatorSummary]) -> None:
+def _add_attempt(attempt: MonitoredAttempt, rows: Mapping[Address, OperatorSummary]) -> None:
     session, terms = attempt.session, attempt.session.terms
     latest, signers, asked_at = session.latest, session.signers(), attempt.steps.at.get(Step.ASKED)
     # Measure only the first tick, since later ticks are not due at the time of the first request.
-    first_tick = Tick(1) if terms.plan.ticks else WHOLE
+    first_tick = Tick(1) if terms.plan.ticks else WHOLE_PHASE
     phase_label = f"{terms.phase.name}, 0x{terms.slot.execution_id.hex()[:4]}…"
-    for operator in session.asked():
-        row, reason = rows[operator], None if latest is None else latest.objections.get(operator)
+    for operator in session.expected_signers():
+        row, reason = rows[operator], None if latest is None else latest.rejections.get(operator)
         row.sets.add(str(terms.operator_set.number))
-        row.standings.append((_standing(operator in signers, reason), phase_label))
+        row.standings.append((_participation_outcome(operator in signers, reason), phase_label))
         if reason is not None:
             row.reasons[reason] += 1
         signed = [
             at
             for response, at in attempt.answers.at.get(operator, {}).items()
-            if response.said is Said.SIGNED and response.tick == first_tick
+            if response.said is ResponseKind.SIGNED and response.tick == first_tick
         ]
         # If a phase waits for a condition, the latency does not reflect the operator's speed.
         if signed and asked_at is not None and not terms.plan.gated:
             row.latencies_ms.append(round(max(0.0, min(signed) - asked_at) * SECOND_MS))
 
 
-def _standing(signed: bool, reason: Reason | None) -> Standing:
+def _participation_outcome(signed: bool, reason: Reason | None) -> ParticipationOutcome:
     """Classify participation as `hourglass operator score` does, but from the responses that this node received."""
     if signed:
-        return Standing.LATE if reason is Reason.LATE else Standing.IN_TIME
+        return ParticipationOutcome.LATE if reason is Reason.LATE else ParticipationOutcome.IN_TIME
     if reason in (Reason.OUTVOTED, Reason.CONFLICTING):
-        return Standing.WRONG
-    return Standing.SILENT if reason in (None, Reason.NO_ANSWER) else Standing.REFUSED
+        return ParticipationOutcome.WRONG
+    return ParticipationOutcome.SILENT if reason in (None, Reason.NO_ANSWER) else ParticipationOutcome.REFUSED

@@ -10,12 +10,12 @@ from functools import lru_cache
 from itertools import starmap
 from typing import Any, NamedTuple
 
-from aggregator.console.formats import Icon, ShownState, seconds
-from hourglass.records.attempt_events import attempts_in
+from aggregator.console.formats import DisplayState, Icon, seconds
+from hourglass.records.attempt_events import reconstruct_attempts
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.drawing.diagram import DiagramNode, drawing_of
+from hourglass.workflow.drawing.diagram import DiagramNode, build_drawing
 from hourglass.workflow.drawing.layout import Box, lay_out
-from hourglass.workflow.drawing.svg import curve
+from hourglass.workflow.drawing.svg import edge_path
 from hourglass.workflow.events import (
     ExecutionEvent,
     PhaseCompleted,
@@ -28,9 +28,9 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 Times = Mapping[BlockNumber, ChainTime]
 Events = Sequence[tuple[BlockNumber, ExecutionEvent]]
 
-COARSE_S = 10
+LOCAL_CLOCK_THRESHOLD_S = 10
 """Executions shorter than this are timed with the aggregator's clock, because block timestamps are too coarse."""
-ENDS: dict[type[Any], Icon] = {
+END_EVENT_ICONS: dict[type[Any], Icon] = {
     PhaseCompleted: Icon.DONE,
     PhaseTimedOut: Icon.FAILED,
     PhaseFailed: Icon.FAILED,
@@ -40,7 +40,7 @@ NODE_WIDTH, NODE_HEIGHT = 196, 50
 """Size of a graph node in pixels."""
 MARGIN = 6
 """Padding around the graph in pixels, for outlines and arrows."""
-MAX_DRAWN = 32
+LAYOUT_CACHE_SIZE = 32
 """Number of graph layouts cached. The largest takes 0.2 MB and 30 ms to compute."""
 
 
@@ -65,7 +65,7 @@ class BarChart:
     length: str
 
 
-class _Happened(NamedTuple):
+class _BlockEvent(NamedTuple):
     block: BlockNumber
     event: ExecutionEvent
 
@@ -78,7 +78,7 @@ class _Span(NamedTuple):
     icon: Icon
 
 
-def bars_of(
+def build_gantt_chart(
     events: Events,
     times: Times,
     as_of: ChainTime,
@@ -90,18 +90,18 @@ def bars_of(
     `as_of` is the execution's end time or the current time. `remembered` holds the attempts' status API data. `icons`
     holds each phase's current icon, which is used for attempts that have no end event.
     """
-    found, spans = attempts_in(starmap(_Happened, events)), []
+    found, spans = reconstruct_attempts(starmap(_BlockEvent, events)), []
     for attempt in found:
         index, last = attempt.started.phase_index, attempt.last
         if attempt.first.block in times:
             start, end = times[attempt.first.block], as_of if last is None else times.get(last.block, as_of)
-            icon = icons[index] if last is None else ENDS.get(type(last.event), icons[index])
+            icon = icons[index] if last is None else END_EVENT_ICONS.get(type(last.event), icons[index])
             spans.append(_Span(index, attempt.started.attempt, start, end, icon))
     ended = {(span.phase, span.attempt): span.icon for span in spans}
     begun = {(chain_attempt.started.phase_index, chain_attempt.started.attempt) for chain_attempt in found}
     seen = {(status["phase"], status["attempt"]) for status in remembered}
     # The attempts in memory may also include speculative phases that have not started on-chain.
-    if _length(spans) < COARSE_S and begun and begun <= seen:
+    if _length(spans) < LOCAL_CLOCK_THRESHOLD_S and begun and begun <= seen:
         spans = [
             _Span(
                 *slot,
@@ -134,22 +134,22 @@ def _length(spans: Sequence[_Span]) -> float:
 class PhaseGraph:
     """The laid-out phase graph: its nodes, and its edges as SVG paths with a flag for fallback edges."""
 
-    nodes: tuple[tuple[DiagramNode, ShownState, Box], ...]
+    nodes: tuple[tuple[DiagramNode, DisplayState, Box], ...]
     arrows: tuple[tuple[str, bool], ...]
     width: float
     height: float
 
 
-def graph_of(definition: WorkflowDefinition, states: Sequence[ShownState]) -> PhaseGraph:
+def build_phase_graph(definition: WorkflowDefinition, states: Sequence[DisplayState]) -> PhaseGraph:
     """Return the workflow's graph, with each phase's display state taken from `states`."""
-    nodes, boxes, arrows, width, height = _drawn(definition)
+    nodes, boxes, arrows, width, height = _layout(definition)
     return PhaseGraph(tuple(zip(nodes, states, boxes, strict=True)), arrows, width, height)
 
 
-@lru_cache(MAX_DRAWN)
-def _drawn(definition: WorkflowDefinition) -> tuple[Any, ...]:
+@lru_cache(LAYOUT_CACHE_SIZE)
+def _layout(definition: WorkflowDefinition) -> tuple[Any, ...]:
     """Compute the graph's layout, which does not depend on the phases' states and can be cached."""
-    drawing = drawing_of(definition)
+    drawing = build_drawing(definition)
     layout = lay_out(drawing, [(NODE_WIDTH, NODE_HEIGHT)] * len(drawing.nodes))
-    arrows = tuple((curve(points), edge.is_fallback) for edge, points in layout.routes)
+    arrows = tuple((edge_path(points), edge.is_fallback) for edge, points in layout.routes)
     return drawing.nodes, layout.boxes, arrows, layout.width + 2 * MARGIN, layout.height + 2 * MARGIN

@@ -14,20 +14,20 @@ from aggregator.console.attempt_view import attempt_view
 from aggregator.console.execution_list import Search, find
 from aggregator.console.execution_view import (
     execution_page,
-    span_of,
-    states_of,
+    execution_time_span,
+    phase_states,
     task_page,
     task_state,
 )
 from aggregator.console.formats import EXECUTIONS, OperatorNames
 from aggregator.console.node_data import ConsoleData
-from aggregator.console.operator_list import operators_of
-from aggregator.console.rendering import pieces
-from aggregator.console.results_over_time import MOST_EXECUTIONS, outcomes_of, results_over_time
+from aggregator.console.operator_list import summarize_operators
+from aggregator.console.rendering import render_chunks
+from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes, results_over_time
 from hourglass.certificate.slots import ContractKind
-from hourglass.monitoring.event_loop import LoopShare
-from hourglass.records.result_text import read
-from hourglass.records.status_answers import raw
+from hourglass.monitoring.event_loop import LoopThrottle
+from hourglass.records.result_text import decode_for_display
+from hourglass.records.status_answers import decode_hex
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 
 
@@ -73,41 +73,41 @@ class Pages:
         )
         rows = []
         for execution, execution_events in zip(found.executions, events, strict=True):
-            began, ended = span_of(execution_events, times)
+            began, ended = execution_time_span(execution_events, times)
             rows.append(
                 {
                     "id": "0x" + execution.execution_id.hex(),
                     "name": history.names.get(execution.workflow_id, "unnamed"),
                     "state": EXECUTIONS[execution.status],
-                    "phases": states_of(
+                    "phases": phase_states(
                         execution,
                         definitions.get(execution.workflow_id),
                         self.data.now if ended is None else ended,
                     ),
-                    "payload": read(execution.payload).text if execution.payload else "",
+                    "payload": decode_for_display(execution.payload).text if execution.payload else "",
                     "block": execution_events[0][0],
                     "began": began,
                     "ended": ended,
                 }
             )
-        return await self._page("executions.html", "executions", found=found, rows=rows)
+        return await self._render("executions.html", "executions", found=found, rows=rows)
 
     async def tasks(self) -> BytesIO:
         """Render the list of open and recent TaskMailbox tasks."""
-        tasks = self.data.node.plain_tasks() or ()
+        tasks = self.data.node.mailbox_tasks() or ()
         rows = [_task_row(task.session, self.data.now) for task in reversed(tasks)]
-        return await self._page("tasks.html", "tasks", rows=rows)
+        return await self._render("tasks.html", "tasks", rows=rows)
 
-    async def of_extension(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
+    async def extension_page(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
         """Render an extension's page, or return None if its subject does not exist."""
         values = await page.load(self.data, request)
-        return None if values is None else await self._page(page.template, page.section, False, **values)
+        return None if values is None else await self._render(page.template, page.section, False, **values)
 
     async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
         """Render an execution or task, or return None if it is unknown. `alone` makes a self-contained file."""
         status = self.data.node.execution_status(execution_id)
         notes = self.data.node.phase_notes(execution_id)
-        status["approvals"] = self.data.approvals.given_for(execution_id)
+        status["approvals"] = self.data.approvals.for_execution(execution_id)
         attempts = [attempt_view(attempt, self.names) async for attempt in status["phases"]]
         history = self.data.history
         execution = history.executions.get(execution_id)
@@ -116,7 +116,7 @@ class Pages:
             if not attempts or attempts[0].status["kind"] != ContractKind.TASK.value:
                 return None
             view = task_page(execution_id, attempts, self.data.now)
-            return await self._page("execution.html", "executions", alone, view=view)
+            return await self._render("execution.html", "executions", alone, view=view)
         events = tuple(history.events[execution_id])
         times, definitions = await asyncio.gather(
             self.data.times(block for block, _ in events),
@@ -127,7 +127,7 @@ class Pages:
         view = execution_page(
             execution, events, name, definition, attempts, status, notes, times, self.data.now, self.names
         )
-        return await self._page("execution.html", "executions", alone, view=view)
+        return await self._render("execution.html", "executions", alone, view=view)
 
     async def workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
         """Render a workflow's results over time, or return None if the workflow is unknown."""
@@ -139,35 +139,38 @@ class Pages:
         if definition is None:
             return None
         delivered = self.data.node.result_states
-        latest = await LoopShare().each(
-            outcomes_of(
+        latest = await LoopThrottle().collect(
+            phase_outcomes(
                 execution, history.events.get(execution.execution_id, ()), delivered(execution.execution_id)
             )
-            for execution in executions[-MOST_EXECUTIONS:]
+            for execution in executions[-MAX_EXECUTIONS:]
         )
         phases = results_over_time(latest, definition)
         times = await self.data.times(outcome.block for phase in phases for outcome in phase.listed)
         name = definition.name
-        return await self._page("workflow.html", "executions", name=name, phases=phases, times=times)
+        return await self._render("workflow.html", "executions", name=name, phases=phases, times=times)
 
     async def operators(self) -> BytesIO:
         """Render the recently active operators and any equivocation evidence against them."""
         evidence = self.data.node.evidence()
-        *_, rows = await LoopShare().each(operators_of(self.data.node.over(), evidence, self.names))
+        *_, rows = await LoopThrottle().collect(
+            summarize_operators(self.data.node.closed_attempts(), evidence, self.names)
+        )
         found = [
             {
-                "operator": self.names.shown(equivocation["operator"]),
+                "operator": self.names.display_name(equivocation["operator"]),
                 "execution": equivocation["slot"]["execution"],
                 "phase": equivocation["slot"]["phase"],
                 "values": [
-                    read(raw(equivocation[statement]["result"])).text for statement in ("first", "second")
+                    decode_for_display(decode_hex(equivocation[statement]["result"])).text
+                    for statement in ("first", "second")
                 ],
             }
             for equivocation in evidence
         ]
-        return await self._page("operators.html", "operators", operators=rows, evidence=found)
+        return await self._render("operators.html", "operators", operators=rows, evidence=found)
 
-    async def _page(
+    async def _render(
         self, template: str | Path, here: str, standalone: bool = False, **values: Any
     ) -> BytesIO:
         """Render a template, yielding to the event loop between chunks. `here` selects the navigation entry."""
@@ -175,12 +178,12 @@ class Pages:
         frame = {
             "here": here,
             "head": node.head,
-            "has_tasks": node.plain_tasks() is not None,
+            "has_tasks": node.mailbox_tasks() is not None,
             "links": [page for page in self.extension_pages if page.link_title is not None],
         }
         page = BytesIO()
-        await LoopShare().each(
-            page.write(chunk.encode()) for chunk in pieces(template, standalone, **frame, **values)
+        await LoopThrottle().collect(
+            page.write(chunk.encode()) for chunk in render_chunks(template, standalone, **frame, **values)
         )
         page.seek(0)
         return page
@@ -194,7 +197,7 @@ def _task_row(session: PhaseSession, now: ChainTime) -> dict[str, Any]:
         "name": "TaskMailbox task",
         "state": state,
         "phases": (state,),
-        "payload": read(terms.payload).text,
+        "payload": decode_for_display(terms.payload).text,
         "began": terms.started_at,
         "ended": None,
     }

@@ -16,19 +16,19 @@ from markupsafe import Markup
 
 from aggregator.console.formats import percent, seconds, short
 from hourglass.secrets.redaction import redact
-from hourglass.workflow.drawing.diagram import duration
+from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.speculation import round_name
 
-TYPES = {
+ASSET_CONTENT_TYPES = {
     "console.css": "text/css",
     "console.js": "text/javascript",
     "theme.js": "text/javascript",
     "icon.svg": "image/svg+xml",
 }
 """The content type of every static asset, by file name."""
-PER_PIECE = 200
+FRAGMENTS_PER_CHUNK = 200
 """Template fragments per rendered chunk. One chunk takes a fraction of a millisecond."""
-LAST_S = 253_402_300_799
+MAX_TIMESTAMP_S = 253_402_300_799
 """The last Unix time that `datetime` can represent."""
 INVISIBLE = ("Cc", "Cf")
 """The Unicode categories of control and format characters."""
@@ -56,24 +56,24 @@ class Asset:
 def assets() -> Mapping[str, Asset]:
     """Return the static assets by file name."""
     folder = files(__package__) / "assets"
-    return {name: Asset((folder / name).read_bytes(), kind) for name, kind in TYPES.items()}
+    return {name: Asset((folder / name).read_bytes(), kind) for name, kind in ASSET_CONTENT_TYPES.items()}
 
 
-def rendered(template: str | Path, **values: Any) -> str:
+def render_page(template: str | Path, **values: Any) -> str:
     """Render a template to a string, linking to the assets that the console serves."""
-    return "".join(pieces(template, **values))
+    return "".join(render_chunks(template, **values))
 
 
-def pieces(template: str | Path, standalone: bool = False, **values: Any) -> Iterator[str]:
+def render_chunks(template: str | Path, standalone: bool = False, **values: Any) -> Iterator[str]:
     """Render a template lazily in chunks. With `standalone`, assets are inlined and the page can load nothing else."""
     inline = {name: Markup(asset.content.decode()) for name, asset in assets().items()} if standalone else {}
     page = _template(template)
     stream = page.stream(assets=assets(), inline=inline, standalone=standalone, **values)
-    stream.enable_buffering(PER_PIECE)
+    stream.enable_buffering(FRAGMENTS_PER_CHUNK)
     return stream
 
 
-def prepare(extra: Iterable[Path] = ()) -> None:
+def precompile_templates(extra: Iterable[Path] = ()) -> None:
     """Compile the console's templates and `extra` in advance, so that the first request is fast."""
     for name in _environment().list_templates():
         _template(name)
@@ -89,7 +89,7 @@ def _template(template: str | Path) -> Template:
     return _environment().from_string(template.read_text("utf-8"))
 
 
-def _visible(value: Any) -> Any:
+def _replace_invisible(value: Any) -> Any:
     """Replace invisible characters, since a bidirectional override can make one name look like another."""
     if type(value) is not str or value.isprintable():
         return value
@@ -110,7 +110,7 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
         auto_reload=False,
-        finalize=lambda value: _visible(redact(value) if type(value) is str else value),
+        finalize=lambda value: _replace_invisible(redact(value) if type(value) is str else value),
     )
     environment.filters |= {
         "percent": percent,
@@ -118,10 +118,10 @@ def _environment() -> Environment:
         "hex": lambda data: "0x" + data.hex(),
         "seconds": seconds,
         "round_name": round_name,
-        "duration": duration,
+        "duration": format_duration,
         "place": lambda part: f"{100 * part:.2f}%",
-        "clock": lambda time: f"{datetime.fromtimestamp(min(time, LAST_S), UTC):%H:%M:%S}",
-        "day": lambda time: f"{datetime.fromtimestamp(min(time, LAST_S), UTC):%Y-%m-%d}",
-        "iso": lambda time: datetime.fromtimestamp(min(time, LAST_S), UTC).isoformat(),
+        "clock": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC):%H:%M:%S}",
+        "day": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC):%Y-%m-%d}",
+        "iso": lambda time: datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC).isoformat(),
     }
     return environment

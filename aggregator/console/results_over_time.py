@@ -6,18 +6,18 @@ Chart positions are fractions from 0 to 1, so the chart scales to any screen.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from aggregator.console.formats import PHASES, ShownState
+from aggregator.console.formats import PHASES, DisplayState
 from aggregator.console.overview import Events
-from hourglass.records.result_text import Reading, read
+from hourglass.records.result_text import DecodedResult, decode_for_display
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseFailed, PhaseTimedOut
 from hourglass.workflow.execution import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
-MOST_EXECUTIONS = 200
+MAX_EXECUTIONS = 200
 """Number of recent executions shown. It is limited because each must be unpacked for the page."""
-MOST_LISTED = 20
-ENDS = PhaseCompleted | PhaseTimedOut | PhaseFailed
+MAX_TABLE_ROWS = 20
+PHASE_END_EVENTS = PhaseCompleted | PhaseTimedOut | PhaseFailed
 MISSED = frozenset({PhaseStatus.TIMED_OUT, PhaseStatus.FAILED})
 
 
@@ -27,8 +27,8 @@ class Outcome:
 
     execution: str
     block: BlockNumber
-    state: ShownState
-    result: Reading | None
+    state: DisplayState
+    result: DecodedResult | None
     """The phase's result, or None if it timed out or failed."""
     delivery: str
     """The delivery state, or empty if there is no delivery or it is no longer in memory."""
@@ -66,20 +66,20 @@ class PhaseResults:
     @property
     def listed(self) -> tuple[Outcome, ...]:
         """The most recent outcomes for the table, newest first."""
-        return self.outcomes[: -MOST_LISTED - 1 : -1]
+        return self.outcomes[: -MAX_TABLE_ROWS - 1 : -1]
 
 
-def outcomes_of(
+def phase_outcomes(
     execution: ExecutionState, events: Events, delivered: Mapping[PhaseIndex, str]
 ) -> dict[PhaseIndex, Outcome]:
     """Return the outcome of each ended phase of an execution. `delivered` holds each result's delivery state."""
-    blocks = {event.phase_index: block for block, event in events if isinstance(event, ENDS)}
+    blocks = {event.phase_index: block for block, event in events if isinstance(event, PHASE_END_EVENTS)}
     return {
         index: Outcome(
             "0x" + execution.execution_id.hex(),
             blocks[index],
             PHASES[phase.status],
-            None if phase.completed is None else read(phase.completed.result),
+            None if phase.completed is None else decode_for_display(phase.completed.result),
             delivered.get(index, ""),
         )
         for index, phase in execution.phases.items()
@@ -96,12 +96,12 @@ def results_over_time(
         for index, outcome in outcomes.items():
             found.setdefault(index, []).append(outcome)
     return tuple(
-        _phase(definition.phases[index].name, sorted(outcomes, key=lambda ended: ended.block))
+        _phase_results(definition.phases[index].name, sorted(outcomes, key=lambda ended: ended.block))
         for index, outcomes in sorted(found.items())
     )
 
 
-def _phase(name: str, outcomes: Sequence[Outcome]) -> PhaseResults:
+def _phase_results(name: str, outcomes: Sequence[Outcome]) -> PhaseResults:
     numbers = [
         outcome.result.number for outcome in outcomes if outcome.result and outcome.result.number is not None
     ]

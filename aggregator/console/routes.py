@@ -24,20 +24,20 @@ from aggregator.console.access import HEADERS, SESSION_S, Admission, ConsoleAcce
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import ConsolePage, Pages
-from aggregator.console.rendering import assets, prepare, rendered
-from hourglass.monitoring.status_server import RequestHandler, refuse_websites
+from aggregator.console.rendering import assets, precompile_templates, render_page
+from hourglass.monitoring.status_server import RequestHandler, reject_dns_rebinding
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 HOME = "/console/"
 ID = "{id:0x[0-9a-fA-F]{64}}"
-IN_CONSOLE = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
+REDIRECT_PATTERN = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
 """The paths to which the login form may redirect."""
-FOR_EVER = "public, max-age=31536000, immutable"
+CACHE_IMMUTABLE = "public, max-age=31536000, immutable"
 MAX_STREAMS = 256
 """Maximum number of live-updating pages. Each is rendered again on every change."""
-PAUSE_S = 0.5
+MIN_EVENT_INTERVAL_S = 0.5
 """Minimum interval between two change events."""
-SILENCE_S = 15.0
+KEEPALIVE_INTERVAL_S = 15.0
 """Idle time after which a keepalive comment is sent to detect closed connections."""
 STREAM_HEADERS = {
     "Content-Type": "text/event-stream",
@@ -55,52 +55,54 @@ class Console:
     ) -> None:
         self._pages = Pages(data, OperatorNames(config.names), extension_pages)
         self._access = ConsoleAccess.read(config.token_file)
-        self._turn = asyncio.Lock()
-        prepare(page.template for page in extension_pages)
+        self._request_lock = asyncio.Lock()
+        precompile_templates(page.template for page in extension_pages)
 
     @property
     def routes(self) -> list[web.RouteDef]:
         """All routes that the console serves."""
         pages = self._pages
         return [
-            web.get("/", _to_home),
-            web.get("/console", _to_home),
+            web.get("/", _redirect_home),
+            web.get("/console", _redirect_home),
             web.get("/console/assets/{name}", _asset),
             web.post("/console/login", self._login),
             # Disable HEAD: on an event stream, such a request would never complete.
             web.get("/console/events", self._guarded(self._events), allow_head=False),
             *(
-                web.get(path, self._guarded(self._in_turn(_shown(page, notice))))
+                web.get(path, self._guarded(self._serialized(_page_handler(page, notice))))
                 for path, page, notice in (
                     (HOME, lambda request: pages.executions(request.query), ""),
                     (
                         f"/console/executions/{ID}",
-                        lambda request: pages.execution(_id_in(request)),
+                        lambda request: pages.execution(_parse_id(request)),
                         "unknown",
                     ),
                     (
                         f"/console/workflows/{ID}",
-                        lambda request: pages.workflow(WorkflowId(_id_in(request))),
+                        lambda request: pages.workflow(WorkflowId(_parse_id(request))),
                         "workflow",
                     ),
                     ("/console/tasks", lambda _: pages.tasks(), ""),
                     ("/console/operators", lambda _: pages.operators(), ""),
                 )
             ),
-            web.get(f"/console/executions/{ID}.html", self._guarded(self._in_turn(self._exported))),
-            *(web.get(page.path, self._of_extension(page)) for page in pages.extension_pages),
+            web.get(
+                f"/console/executions/{ID}.html", self._guarded(self._serialized(self._export_execution))
+            ),
+            *(web.get(page.path, self._extension_handler(page)) for page in pages.extension_pages),
         ]
 
-    def _of_extension(self, page: ConsolePage) -> RequestHandler:
+    def _extension_handler(self, page: ConsolePage) -> RequestHandler:
         async def answer(request: web.Request) -> web.StreamResponse:
-            body = await self._pages.of_extension(page, request)
+            body = await self._pages.extension_page(page, request)
             if body is not None:
-                return _page(body)
+                return _html_response(body)
             if page.not_found is None:
                 raise web.HTTPNotFound(headers=HEADERS)
-            return _page(rendered(page.not_found), 404)
+            return _html_response(render_page(page.not_found), 404)
 
-        return self._guarded(self._in_turn(answer))
+        return self._guarded(self._serialized(answer))
 
     def close(self) -> None:
         """End the event streams of open pages, which would otherwise block the server's shutdown."""
@@ -108,44 +110,46 @@ class Console:
 
     def guarded_data(self, handler: RequestHandler) -> RequestHandler:
         """Wrap a status API handler with the console's access control, and serialize its requests."""
-        return self.guarded(self._in_turn(handler))
+        return self.guarded(self._serialized(handler))
 
     def guarded(self, handler: RequestHandler) -> RequestHandler:
         """Wrap a handler with access control only. Use it for long-lived responses that need little CPU."""
         if self._access.token is None:
-            return refuse_websites(handler)
+            return reject_dns_rebinding(handler)
 
         async def answer(request: web.Request) -> web.StreamResponse:
-            if self._judge(request) is not Admission.ALLOWED:
+            if self._authorize(request) is not Admission.ALLOWED:
                 return web.json_response({"error": "This request requires the console's token."}, status=401)
             return await handler(request)
 
         return answer
 
-    def _in_turn(self, handler: RequestHandler) -> RequestHandler:
+    def _serialized(self, handler: RequestHandler) -> RequestHandler:
         """Serialize requests to a handler, so that the node can do its own work between them."""
 
         async def answer(request: web.Request) -> web.StreamResponse:
-            async with self._turn:
+            async with self._request_lock:
                 await asyncio.sleep(0)
                 return await handler(request)
 
         return answer
 
-    def _judge(self, request: web.Request) -> Admission:
-        return self._access.judge(
+    def _authorize(self, request: web.Request) -> Admission:
+        return self._access.authorize(
             request.headers, request.cookies.get(self._access.cookie, ""), request.remote
         )
 
     def _guarded(self, handler: RequestHandler) -> RequestHandler:
         async def answer(request: web.Request) -> web.StreamResponse:
-            match self._judge(request):
+            match self._authorize(request):
                 case Admission.ALLOWED:
                     return await handler(request)
                 case Admission.NEEDS_TOKEN:
-                    return _page(rendered("login.html", to=str(request.rel_url), wrong=False), 401)
+                    return _html_response(
+                        render_page("login.html", to=str(request.rel_url), wrong=False), 401
+                    )
                 case Admission.LOCAL_ONLY:
-                    return _page(rendered("notice.html", notice="elsewhere"), 403)
+                    return _html_response(render_page("notice.html", notice="elsewhere"), 403)
 
         return answer
 
@@ -156,9 +160,9 @@ class Console:
         except (ValueError, LookupError) as error:
             raise web.HTTPBadRequest(text="The request body is not a valid form.") from error
         token, redirect_to = str(form.get("token", "")), str(form.get("to", HOME))
-        redirect_to = redirect_to if IN_CONSOLE.fullmatch(redirect_to) else HOME
+        redirect_to = redirect_to if REDIRECT_PATTERN.fullmatch(redirect_to) else HOME
         if not self._access.is_token(token):
-            return _page(rendered("login.html", to=redirect_to, wrong=True), 401)
+            return _html_response(render_page("login.html", to=redirect_to, wrong=True), 401)
         response = web.Response(status=303, headers={**HEADERS, "Location": redirect_to})
         response.set_cookie(
             self._access.cookie,
@@ -171,8 +175,10 @@ class Console:
         )
         return response
 
-    async def _exported(self, request: web.Request) -> web.StreamResponse:
-        handler = _shown(lambda request: self._pages.execution(_id_in(request), alone=True), "unknown")
+    async def _export_execution(self, request: web.Request) -> web.StreamResponse:
+        handler = _page_handler(
+            lambda request: self._pages.execution(_parse_id(request), alone=True), "unknown"
+        )
         response = await handler(request)
         if response.status == 200:
             name = f"execution-{request.match_info['id'][2:10]}.html"
@@ -186,26 +192,30 @@ class Console:
         return await _stream(request, self._pages.data.changes, execution_id)
 
 
-def _shown(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str) -> RequestHandler:
+def _page_handler(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str) -> RequestHandler:
     """Turn a page renderer into a handler. If it returns None, respond with 404 and the given notice."""
 
     async def answer(request: web.Request) -> web.StreamResponse:
         body = await page(request)
-        return _page(rendered("notice.html", notice=notice), 404) if body is None else _page(body)
+        return (
+            _html_response(render_page("notice.html", notice=notice), 404)
+            if body is None
+            else _html_response(body)
+        )
 
     return answer
 
 
-def _id_in(request: web.Request) -> ExecutionId:
+def _parse_id(request: web.Request) -> ExecutionId:
     return ExecutionId(bytes.fromhex(request.match_info["id"][2:]))
 
 
-def _page(page: str | BytesIO, status: int = 200) -> web.Response:
+def _html_response(page: str | BytesIO, status: int = 200) -> web.Response:
     body = page.encode() if isinstance(page, str) else page
     return web.Response(body=body, status=status, content_type="text/html", charset="utf-8", headers=HEADERS)
 
 
-async def _to_home(_: web.Request) -> web.StreamResponse:
+async def _redirect_home(_: web.Request) -> web.StreamResponse:
     return web.Response(status=302, headers={**HEADERS, "Location": HOME})
 
 
@@ -213,7 +223,7 @@ async def _asset(request: web.Request) -> web.StreamResponse:
     asset = assets().get(request.match_info["name"])
     if asset is None:
         raise web.HTTPNotFound
-    headers = {**HEADERS, "Cache-Control": FOR_EVER}
+    headers = {**HEADERS, "Cache-Control": CACHE_IMMUTABLE}
     return web.Response(body=asset.content, content_type=asset.content_type, charset="utf-8", headers=headers)
 
 
@@ -234,22 +244,22 @@ async def _stream(
         )
     response = web.StreamResponse(headers=STREAM_HEADERS)
     await response.prepare(request)
-    with changes.watched(execution_id) as changed:
+    with changes.watch(execution_id) as changed:
         changed.set()
         try:
             while not changes.closed:
-                await response.write(await _next(changed))
+                await response.write(await _next_event(changed))
         except ConnectionError:
             pass  # The client disconnected.
     return response
 
 
-async def _next(changed: asyncio.Event) -> bytes:
+async def _next_event(changed: asyncio.Event) -> bytes:
     try:
-        async with asyncio.timeout(SILENCE_S):
+        async with asyncio.timeout(KEEPALIVE_INTERVAL_S):
             await changed.wait()
     except TimeoutError:
         return b": nothing new\n\n"
-    await asyncio.sleep(PAUSE_S)
+    await asyncio.sleep(MIN_EVENT_INTERVAL_S)
     changed.clear()
     return b"event: change\ndata: look again\n\n"

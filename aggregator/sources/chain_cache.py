@@ -8,8 +8,8 @@ from typing import Generic, TypeVar
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 
-MAX_REMEMBERED = 16_384
-MAX_ASKED = 256
+MAX_CACHED = 16_384
+MAX_IN_FLIGHT = 256
 """Maximum reads in flight, so that requests do not pile up at an unresponsive endpoint."""
 
 Key = TypeVar("Key")
@@ -22,38 +22,38 @@ class ChainCache(Generic[Key, Value]):
 
     read: Callable[[Key], Awaitable[Value | None]]
     """Reads one value, returning None if it does not exist. Raises ChainError."""
-    _known: BoundedCache[Key, Value] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
-    _asked: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
+    _values: BoundedCache[Key, Value] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
+    _in_flight: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
 
     async def look_up(self, keys: Iterable[Key], timeout_s: float) -> Mapping[Key, Value]:
         """Return the values available within `timeout_s`. Slower reads continue and are cached for the next call."""
         wanted = set(keys)
-        self.ask(wanted)
-        waited_for = [self._asked[key] for key in wanted if key in self._asked]
+        self.prefetch(wanted)
+        waited_for = [self._in_flight[key] for key in wanted if key in self._in_flight]
         if waited_for:
             # Do not cancel on timeout, or a slow endpoint would never fill the cache.
             await asyncio.wait(waited_for, timeout=timeout_s)
-        return {key: self._known[key] for key in wanted if key in self._known}
+        return {key: self._values[key] for key in wanted if key in self._values}
 
-    def ask(self, keys: Set[Key]) -> None:
+    def prefetch(self, keys: Set[Key]) -> None:
         """Start background reads for the keys that are neither cached nor in flight."""
-        for key in keys - self._known.keys() - self._asked.keys():
-            if len(self._asked) < MAX_ASKED:
-                self._asked[key] = asyncio.create_task(self._read(key), name="lookup")
+        for key in keys - self._values.keys() - self._in_flight.keys():
+            if len(self._in_flight) < MAX_IN_FLIGHT:
+                self._in_flight[key] = asyncio.create_task(self._read(key), name="lookup")
 
-    def known(self, key: Key | None) -> Value | None:
+    def peek(self, key: Key | None) -> Value | None:
         """Return the cached value, or None without reading the chain."""
-        return None if key is None else self._known.get(key)
+        return None if key is None else self._values.get(key)
 
-    def know(self, key: Key, value: Value) -> None:
+    def put(self, key: Key, value: Value) -> None:
         """Cache a value that was obtained elsewhere."""
-        self._known[key] = value
+        self._values[key] = value
 
-    def forget(self, is_gone: Callable[[Key], bool]) -> None:
+    def invalidate(self, is_gone: Callable[[Key], bool]) -> None:
         """Invalidate the matching keys after a reorg, including their in-flight reads."""
-        for gone in [key for key in self._known if is_gone(key)]:
-            del self._known[gone]
-        self._asked = {key: task for key, task in self._asked.items() if not is_gone(key)}
+        for gone in [key for key in self._values if is_gone(key)]:
+            del self._values[gone]
+        self._in_flight = {key: task for key, task in self._in_flight.items() if not is_gone(key)}
 
     async def _read(self, key: Key) -> None:
         found: Value | None = None
@@ -62,8 +62,8 @@ class ChainCache(Generic[Key, Value]):
         except ChainError:
             pass  # The next lookup retries.
         finally:
-            is_wanted = self._asked.get(key) is asyncio.current_task()
+            is_wanted = self._in_flight.get(key) is asyncio.current_task()
             if is_wanted:
-                del self._asked[key]
+                del self._in_flight[key]
         if found is not None and is_wanted:
-            self.know(key, found)
+            self.put(key, found)

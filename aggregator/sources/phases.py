@@ -4,15 +4,15 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Turns
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
-from aggregator.sponsorship import Causes, Initiators
+from aggregator.sponsorship import Initiators, SponsorshipResolver
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
-from hourglass.chain.block_time import REWIND
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.block_time import MAX_REWIND_SPAN
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.phase_inputs import dependency_results, open_attempt
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
@@ -39,7 +39,7 @@ MAX_ENDED_BYTES = 2**25
 
 Inputs = tuple[bytes, tuple[tuple[PhaseIndex, bytes | None], ...], bytes | None]
 """A phase's inputs: the payload, its dependencies' results, and its trigger data."""
-Beginning = tuple[ChainTime, tuple[Address, ...]]
+AttemptStart = tuple[ChainTime, tuple[Address, ...]]
 """An attempt's start time and its aggregator allowlist."""
 
 
@@ -48,16 +48,16 @@ class PhaseSource:
     """The `WorkSource` for the phases of the `WorkflowStateMachine`."""
 
     chain: Chain
-    turns: Turns
+    turns: LeaderRotation
     history: History = field(
-        default_factory=lambda: History(most_ended=MAX_ENDED, most_bytes=MAX_ENDED_BYTES)
+        default_factory=lambda: History(max_ended=MAX_ENDED, max_packed_bytes=MAX_ENDED_BYTES)
     )
     times: ChainCache[BlockNumber, ChainTime] = field(init=False)
     """Cached block timestamps, which the console shows and which save a request when a phase opens."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
     """Cached workflow definitions, for the console and approvals."""
     initiators: Initiators | None = None
-    causes: Causes = field(init=False)
+    causes: SponsorshipResolver = field(init=False)
     """Determines who sponsors each execution."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     _sequences: set[WorkflowId] = field(default_factory=set)
@@ -66,9 +66,9 @@ class PhaseSource:
     """Workflows whose cached definition has been checked against the contract since the latest reorg."""
 
     def __post_init__(self) -> None:
-        self.times = ChainCache(self._time_of)
-        self.definitions = ChainCache(self._definition_of)
-        self.causes = Causes(self, self.initiators)
+        self.times = ChainCache(self._read_block_time)
+        self.definitions = ChainCache(self._read_definition)
+        self.causes = SponsorshipResolver(self, self.initiators)
 
     @property
     def name(self) -> str:
@@ -82,9 +82,11 @@ class PhaseSource:
     async def begin(self, first: BlockNumber) -> None:
         """Reset the history, but keep the attempts that the contract still has open so that their sessions continue."""
         before = tuple(self.history.open_attempts)
-        self.history = History(names=self.history.names, most_ended=MAX_ENDED, most_bytes=MAX_ENDED_BYTES)
-        self.history.is_whole = False
-        self.times = ChainCache(self._time_of)
+        self.history = History(
+            names=self.history.names, max_ended=MAX_ENDED, max_packed_bytes=MAX_ENDED_BYTES
+        )
+        self.history.is_backfilled = False
+        self.times = ChainCache(self._read_block_time)
         for started in before:
             try:
                 view = await self.chain.phase(started.execution_id, started.phase_index)
@@ -96,27 +98,27 @@ class PhaseSource:
     def add(self, logged: Any) -> None:
         """Apply an event to the history if it comes from the state machine."""
         if isinstance(logged, LoggedEvent):
-            self.history.rewind_blocks = REWIND.blocks(self.turns.pace.block_s)
+            self.history.rewind_blocks = MAX_REWIND_SPAN.blocks(self.turns.pace.block_s)
             self.history.add(logged.block, logged.event)
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
         own_events = [
             (logged.block, logged.event) for logged in earlier.events if isinstance(logged, LoggedEvent)
         ]
         self.history.add_earlier(own_events)
         if earlier.is_last and not self.history.unread:
-            self.history.is_whole = True
+            self.history.is_backfilled = True
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events from block `first_removed` onward, and invalidate the affected caches."""
         self.history.rewind(first_removed)
-        self.times.forget(lambda block: block >= first_removed)
+        self.times.invalidate(lambda block: block >= first_removed)
         self._confirmed = set()
 
     def new_block(self, block: Block) -> None:
         """Cache the block's timestamp."""
-        self.times.know(block.number, block.timestamp)
+        self.times.put(block.number, block.timestamp)
 
     def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
         """Return every open phase attempt. Expired ones are included, because only the contract closes them."""
@@ -127,7 +129,7 @@ class PhaseSource:
         execution = self.history.running.get(slot.execution_id)
         return execution is not None and execution.phase(slot.phase_index).status is PhaseStatus.PENDING
 
-    def may_wait(self, work: OpenWork) -> bool:
+    def can_defer_to_leader(self, work: OpenWork) -> bool:
         """Return True if a backup may delay this attempt: its workflow is cached and the phase has no ticks."""
         execution = self.history.executions.get(work.started.execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
@@ -135,10 +137,10 @@ class PhaseSource:
             return False
         return not PLANS[workflow.definition.phases[work.started.phase_index].phase_type].ticks
 
-    async def read_terms(self, work: OpenWork) -> AttemptTerms:
+    async def read_context(self, work: OpenWork) -> AttemptContext:
         """Read the attempt's parameters from the event history and the chain. Raises ChainError."""
         started = work.started
-        if not self.history.knows(started):
+        if not self.history.has_attempt(started):
             raise ChainError(
                 Reason.UNKNOWN_EXECUTION,
                 "The attempt was removed by a reorg, or the event history is being reread.",
@@ -151,15 +153,15 @@ class PhaseSource:
             dependencies = workflow.definition.phases[started.phase_index].dependencies
             payload, results = execution.payload, execution.results(dependencies)
             trigger_data = execution.phase(started.phase_index).trigger_data
-        self.causes.expect(started.execution_id)
+        self.causes.prefetch(started.execution_id)
         table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
         phase = workflow.definition.phases[started.phase_index]
         # Make the only uncached request last. With a rate-limited endpoint, a later failure would waste its response.
-        started_at, aggregators = self._known_of(started, phase, workflow) or await self._view(
+        started_at, aggregators = self._cached_start(started, phase, workflow) or await self._read_start(
             started, workflow
         )
-        is_declined = phase.is_stream and not await self.causes.is_own_start(started.execution_id)
-        return AttemptTerms(
+        is_declined = phase.is_stream and not await self.causes.is_sponsored(started.execution_id)
+        return AttemptContext(
             is_declined=is_declined,
             me=self.turns.me,
             slot=work.slot,
@@ -171,10 +173,10 @@ class PhaseSource:
             trigger_data=trigger_data,
             table=table,
             aggregators=aggregators,
-            like=self._like(started, workflow),
+            gas_estimate_key=self._gas_estimate_key(started, workflow),
         )
 
-    def _like(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> Hashable:
+    def _gas_estimate_key(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> Hashable:
         """Return the gas estimate cache key, or None if the workflow has parallel phases.
 
         With parallel phases the gas varies, because the last one to finish also starts their dependents.
@@ -183,9 +185,9 @@ class PhaseSource:
             return None
         return workflow.workflow_id, started.phase_index, started.attempt, started.reference_timestamp
 
-    def _known_of(
+    def _cached_start(
         self, started: PhaseStarted, phase: PhaseDefinition, workflow: RegisteredWorkflow
-    ) -> Beginning | None:
+    ) -> AttemptStart | None:
         """Return what `_view` would read, if events and cached data suffice, otherwise None.
 
         Phases with proposals always need a fresh read, because agents check the proposer against the latest allowlist.
@@ -196,21 +198,21 @@ class PhaseSource:
             plan.observes
             or plan.ticks
             or workflow.workflow_id not in self._confirmed
-            or not self.turns.listed
+            or not self.turns.allowlist
         ):
             return None
         events = reversed(self.history.events.get(started.execution_id, []))
-        started_at = self.times.known(next((block for block, event in events if event == started), None))
-        return None if started_at is None else (started_at, self.turns.listed)
+        started_at = self.times.peek(next((block for block, event in events if event == started), None))
+        return None if started_at is None else (started_at, self.turns.allowlist)
 
-    async def _view(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> Beginning:
+    async def _read_start(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> AttemptStart:
         confirmed = self._confirmed
         view = await self.chain.phase(started.execution_id, started.phase_index)
         if view is None or view.attempt != started.attempt:
             raise ChainError(Reason.UNKNOWN_EXECUTION, "The RPC endpoint no longer has this attempt.")
         if view.definition_hash != workflow.definition_hash:
             self._workflows.pop(workflow.workflow_id, None)
-            self.definitions.forget(lambda workflow_id: workflow_id == workflow.workflow_id)
+            self.definitions.invalidate(lambda workflow_id: workflow_id == workflow.workflow_id)
             raise ChainError(
                 Reason.UNKNOWN_EXECUTION, "A reorg replaced the execution's workflow definition."
             )
@@ -256,14 +258,14 @@ class PhaseSource:
         """Return True if the phase is a stream, which keeps only its latest value. Raises ChainError."""
         return (await self.workflow(workflow_id)).definition.phases[phase_index].is_stream
 
-    async def _time_of(self, number: BlockNumber) -> ChainTime | None:
+    async def _read_block_time(self, number: BlockNumber) -> ChainTime | None:
         block = await self.chain.block(number)
         return None if block is None else block.timestamp
 
-    async def _definition_of(self, workflow_id: WorkflowId) -> WorkflowDefinition:
+    async def _read_definition(self, workflow_id: WorkflowId) -> WorkflowDefinition:
         return (await self.workflow(workflow_id)).definition
 
-    def why_no_session(self, slot: ObservationSlot) -> Reason:
+    def no_session_reason(self, slot: ObservationSlot) -> Reason:
         """Return the reason for rejecting a response whose slot has no session."""
         if slot.chain_id != self.chain.chain_id:
             return Reason.WRONG_CHAIN

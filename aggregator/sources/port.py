@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
@@ -40,7 +40,7 @@ class WorkSource(Protocol):
         """Apply an event from this source's contract. Raises IllegalTransitionError if it contradicts the history."""
         ...
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events. Raises IllegalTransitionError if they contradict the history."""
         ...
 
@@ -56,14 +56,14 @@ class WorkSource(Protocol):
         """Return True if the slot's phase has not started yet and its execution is running."""
         ...
 
-    def may_wait(self, work: OpenWork) -> bool:
+    def can_defer_to_leader(self, work: OpenWork) -> bool:
         """Return True if a backup may leave this work to the leader. With ticks it may not: each has its own leader."""
         ...
 
-    async def read_terms(self, work: OpenWork) -> AttemptTerms:
+    async def read_context(self, work: OpenWork) -> AttemptContext:
         """Read the parameters needed to open a session for this work. Raises ChainError."""
         ...
 
-    def why_no_session(self, slot: ObservationSlot) -> Reason:
+    def no_session_reason(self, slot: ObservationSlot) -> Reason:
         """Return the reason for rejecting a response whose slot has no session."""
         ...

@@ -4,18 +4,18 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Turns
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.session_driver import SendCall
 from aggregator.sources.port import OpenWork
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.block_time import REWIND
+from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.port import Chain
-from hourglass.chain.tasks.as_phase import definition_of, slot_of, started_by
-from hourglass.chain.tasks.open_tasks import TaskBook
+from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, slot_of
+from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.port import LoggedTaskEvent, TaskMailbox
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.errors import ChainError
@@ -29,9 +29,9 @@ class TaskSource:
 
     chain: Chain
     mailbox: TaskMailbox
-    turns: Turns
+    turns: LeaderRotation
     avss: frozenset[Address]
-    book: TaskBook = field(default_factory=TaskBook)
+    book: TaskIndex = field(default_factory=TaskIndex)
 
     @property
     def name(self) -> str:
@@ -40,7 +40,7 @@ class TaskSource:
 
     async def begin(self, first: BlockNumber) -> None:
         """Reset the task history, but keep the tasks that the mailbox still has open so their sessions continue."""
-        before, self.book = self.book.unanswered, TaskBook(is_whole=False)
+        before, self.book = self.book.unanswered, TaskIndex(has_full_history=False)
         for task in before:
             try:
                 view = await self.mailbox.task(task.task_hash)
@@ -52,10 +52,10 @@ class TaskSource:
     def add(self, logged: Any) -> None:
         """Apply an event if it concerns a served AVS. All AVSs share the mailbox."""
         if self._is_served(logged):
-            self.book.rewind_blocks = REWIND.blocks(self.turns.pace.block_s)
+            self.book.rewind_blocks = MAX_REWIND_SPAN.blocks(self.turns.pace.block_s)
             self.book.add(logged.block, logged.event)
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
         served = [(logged.block, logged.event) for logged in earlier.events if self._is_served(logged)]
         self.book.add_earlier(served, is_last=earlier.is_old)
@@ -71,7 +71,7 @@ class TaskSource:
         """Return the tasks that accept a result. Expiry emits no event, so it is derived from `chain_time`."""
         mailbox = self.mailbox
         return (
-            OpenWork(slot_of(mailbox.chain_id, mailbox.address, task), started_by(task))
+            OpenWork(slot_of(mailbox.chain_id, mailbox.address, task), as_phase_started(task))
             for task in self.book.open_tasks(chain_time)
         )
 
@@ -79,23 +79,23 @@ class TaskSource:
         """Return False, because a task has no dependencies."""
         return False
 
-    def may_wait(self, work: OpenWork) -> bool:
+    def can_defer_to_leader(self, work: OpenWork) -> bool:
         """Return True: a task has no ticks, so a backup can always leave it to the leader."""
         return True
 
-    async def read_terms(self, work: OpenWork) -> AttemptTerms:
+    async def read_context(self, work: OpenWork) -> AttemptContext:
         """Read the task's parameters from the mailbox. Raises ChainError."""
         started = work.started
-        if not self.turns.listed:
+        if not self.turns.allowlist:
             raise ChainError(
                 Reason.CHAIN_UNREACHABLE, "The aggregator allowlist has not been read from the chain yet."
             )
         table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
-        # Make the only uncached request last, as in `PhaseSource.read_terms`.
+        # Make the only uncached request last, as in `PhaseSource.read_context`.
         task = await self.mailbox.task(work.slot.execution_id)
         if task is None:
             raise ChainError(Reason.TASK_UNKNOWN, "The RPC endpoint no longer has this task.")
-        return AttemptTerms(
+        return AttemptContext(
             me=self.turns.me,
             slot=work.slot,
             started=work.started,
@@ -105,10 +105,10 @@ class TaskSource:
             dependency_results=(),
             trigger_data=None,
             table=table,
-            aggregators=self.turns.listed,
+            aggregators=self.turns.allowlist,
         )
 
-    def why_no_session(self, slot: ObservationSlot) -> Reason:
+    def no_session_reason(self, slot: ObservationSlot) -> Reason:
         """Return the reason for rejecting a response whose slot has no session."""
         if slot.chain_id != self.mailbox.chain_id:
             return Reason.WRONG_CHAIN
@@ -131,19 +131,19 @@ class TaskResultSender:
         """
         if not isinstance(call, SubmitTaskResult) or not isinstance(call.certificate, Certificate):
             return await self.send_call(call)
-        certificate, absent = call.certificate, call.certificate.absent
+        certificate, absent = call.certificate, call.certificate.non_signer_indices
         stored = await self._stored(call, certificate) if absent else absent
         try:
             return await self.send_call(replace(call, certificate=certificate.without_proofs_of(stored)))
         except ChainError as error:
             if error.reason is not Reason.TOO_MUCH_GAS or absent == stored:
                 raise
-        await self.send_call(await self.mailbox.storing(call.task_hash, certificate))
+        await self.send_call(await self.mailbox.cache_non_signers_call(call.task_hash, certificate))
         return await self.send_call(replace(call, certificate=certificate.without_proofs_of(absent)))
 
     async def _stored(self, call: SubmitTaskResult, certificate: Certificate) -> frozenset[int]:
         """Return the non-signers that are already stored. On failure return none, which only costs extra gas."""
         try:
-            return await self.mailbox.stored(call.task_hash, certificate)
+            return await self.mailbox.cached_non_signers(call.task_hash, certificate)
         except ChainError:
             return frozenset()

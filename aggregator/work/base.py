@@ -18,29 +18,29 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 import structlog
 
-from aggregator.leader_rotation import Progress, Turns, least_pause_s
-from hourglass.chain.past_events import Earlier
+from aggregator.leader_rotation import LeaderRotation, RetryState, min_backoff_s
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
-from hourglass.common.logger import RepeatedLines
+from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import ChainError, RevertedError
-from hourglass.reasons import HOLDS_UP_NODE, Reason
+from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.workflow.identifiers import BlockNumber
 
-LEAST_WAIT_S, LONGEST_WAIT_S = 0.001, 60.0
-START_AGAIN_S = 5.0
-LOOK_AGAIN_S = 1.0
+MIN_WAIT_S, MAX_WAIT_S = 0.001, 60.0
+RESTART_DELAY_S = 5.0
+DEFAULT_RETRY_S = 1.0
 """Default retry delay for an item that is still pending after it ran and did not set its own retry time."""
 
 log = structlog.get_logger(__name__)
 
 
-class Due(Protocol):
+class WorkItem(Protocol):
     """A pending item of work, with its retry state."""
 
-    progress: Progress
+    progress: RetryState
 
 
-D = TypeVar("D", bound=Due)
+D = TypeVar("D", bound=WorkItem)
 
 
 @dataclass(eq=False, kw_only=True)
@@ -50,19 +50,19 @@ class Work(ABC, Generic[D]):
     Override the event methods to follow the chain (see `aggregator/event_dispatcher.py`).
     """
 
-    at_once: ClassVar[float] = float("inf")
+    max_concurrency: ClassVar[float] = float("inf")
     """Maximum number of items in flight."""
-    for_creators: ClassVar[int] = 0
+    reserved_for_sponsored: ClassVar[int] = 0
     """The part of the concurrency limit that is reserved for sponsored work."""
 
-    turns: Turns
+    turns: LeaderRotation
     name: str = "work"
     """The job's name in logs."""
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once the node must not send new transactions."""
-    news: asyncio.Event = field(default_factory=asyncio.Event)
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
     """Set to wake the scheduler when an item may have become due."""
-    repeated: RepeatedLines = field(default_factory=RepeatedLines)
+    repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     """Suppresses repeated log lines for problems that affect the whole node."""
 
     # ── Methods for subclasses to override ────────────────────────────────────────────────────────────────
@@ -72,33 +72,33 @@ class Work(ABC, Generic[D]):
         """Return the pending items according to chain state, most urgent first, including those in flight."""
 
     def ready_at(self, item: D) -> float:
-        """Return the event loop time at which this node's turn for the item starts. See `Turns.begins_at`."""
+        """Return the event loop time at which this node's turn for the item starts. See `LeaderRotation.begins_at`."""
         return item.progress.since
 
     @abstractmethod
     async def do(self, item: D) -> None:
         """Process the item and record the outcome in its `progress`. A ChainError schedules a retry."""
 
-    def chosen(self, item: D) -> None:
+    def on_scheduled(self, item: D) -> None:
         """Hook called just before an item starts. Items that start together are passed in scheduling order."""
 
     def group_of(self, item: D) -> Hashable:
         """Return the item's fairness group. The group with the fewest items in flight is scheduled first."""
         return None
 
-    def places_of(self, item: D) -> float:
+    def group_limit(self, item: D) -> float:
         """Return the concurrency limit of the item's group."""
         return float("inf")
 
-    def is_strangers(self, item: D) -> bool:
+    def is_unsponsored(self, item: D) -> bool:
         """Return True if the item is unsponsored, which gives it the lowest priority."""
         return False
 
-    def named(self, item: D) -> dict[str, object]:
+    def log_fields(self, item: D) -> dict[str, object]:
         """Return the fields that identify the item in logs."""
         return {}
 
-    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return background coroutines that poll for state that chain events do not provide."""
         return ()
 
@@ -110,7 +110,7 @@ class Work(ABC, Generic[D]):
     def add(self, logged: Any) -> None:
         """Apply one chain event."""
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
 
     def rewind(self, first_removed: BlockNumber) -> None:
@@ -118,7 +118,7 @@ class Work(ABC, Generic[D]):
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Wake the scheduler after a new block."""
-        self.news.set()
+        self.wakeup.set()
 
     # ── Scheduler ─────────────────────────────────────────────────────────────────────────────────────────
 
@@ -135,41 +135,41 @@ class Work(ABC, Generic[D]):
         while True:
             try:
                 async with asyncio.TaskGroup() as readers:
-                    for read in self.reads():
+                    for read in self.background_readers():
                         readers.create_task(read)
-                    await self._do_all(group)
+                    await self._schedule_forever(group)
             except* Exception:
                 log.exception("a kind of work failed and starts again", kind=self.name)
-            await asyncio.sleep(START_AGAIN_S)
+            await asyncio.sleep(RESTART_DELAY_S)
 
-    async def _do_all(self, group: asyncio.TaskGroup) -> None:
+    async def _schedule_forever(self, group: asyncio.TaskGroup) -> None:
         while True:
-            self.news.clear()
-            chosen, next_at = self._choose(self.now)
+            self.wakeup.clear()
+            chosen, next_at = self._select_ready(self.now)
             for item in chosen:
-                item.progress.is_under_way = True
-                self.chosen(item)
-                group.create_task(self._do(item))
+                item.progress.is_in_flight = True
+                self.on_scheduled(item)
+                group.create_task(self._run_item(item))
             with suppress(TimeoutError):
-                async with asyncio.timeout(max(LEAST_WAIT_S, min(next_at - self.now, LONGEST_WAIT_S))):
-                    await self.news.wait()
+                async with asyncio.timeout(max(MIN_WAIT_S, min(next_at - self.now, MAX_WAIT_S))):
+                    await self.wakeup.wait()
 
-    def _choose(self, now: float) -> tuple[list[D], float]:
+    def _select_ready(self, now: float) -> tuple[list[D], float]:
         """Return the items to start now, and the time at which the next waiting item becomes ready."""
         next_at, in_flight = float("inf"), Counter[Hashable]()
         ready: dict[Hashable, deque[D]] = {}
         for item in self.due():
-            if item.progress.is_under_way:
+            if item.progress.is_in_flight:
                 in_flight[self.group_of(item)] += 1
             elif (at := max(item.progress.next_try, self.ready_at(item))) <= now:
-                ready.setdefault((self.is_strangers(item), self.group_of(item)), deque()).append(item)
+                ready.setdefault((self.is_unsponsored(item), self.group_of(item)), deque()).append(item)
             else:
                 next_at = min(next_at, at)
-        return self._share(ready, in_flight), next_at
+        return self._allocate_concurrency(ready, in_flight), next_at
 
-    def _share(self, ready: dict[Any, deque[D]], in_flight: Counter[Hashable]) -> list[D]:
+    def _allocate_concurrency(self, ready: dict[Any, deque[D]], in_flight: Counter[Hashable]) -> list[D]:
         """Pick items round-robin across groups, sponsored first. No group takes more than half the free capacity."""
-        free, chosen = self.at_once - in_flight.total(), list[D]()
+        free, chosen = self.max_concurrency - in_flight.total(), list[D]()
         order = [
             (queue_key[0], in_flight[queue_key[1]], number, queue_key)
             for number, queue_key in enumerate(ready)
@@ -177,9 +177,9 @@ class Work(ABC, Generic[D]):
         heapify(order)
         while order:
             is_unsponsored, _, number, queue_key = heappop(order)
-            capacity = free - self.for_creators if is_unsponsored else free
+            capacity = free - self.reserved_for_sponsored if is_unsponsored else free
             item = ready[queue_key][0]
-            if in_flight[queue_key[1]] >= min(capacity, self.places_of(item)):
+            if in_flight[queue_key[1]] >= min(capacity, self.group_limit(item)):
                 continue
             chosen.append(ready[queue_key].popleft())
             in_flight[queue_key[1]] += 1
@@ -188,35 +188,35 @@ class Work(ABC, Generic[D]):
                 heappush(order, (is_unsponsored, in_flight[queue_key[1]], number, queue_key))
         return chosen
 
-    async def _do(self, item: D) -> None:
+    async def _run_item(self, item: D) -> None:
         """Run one item and clear its in-flight flag. A failure delays only this item."""
         progress, before = item.progress, item.progress.next_try
         try:
             await self.do(item)
         except ChainError as error:
-            self.delay(item, error)
+            self.schedule_retry(item, error)
         except Exception as error:
-            log.exception("work failed", kind=self.name, **self.named(item))
-            progress.delayed(self.now, type(error).__name__)
+            log.exception("work failed", kind=self.name, **self.log_fields(item))
+            progress.record_local_failure(self.now, type(error).__name__)
         finally:
-            progress.is_under_way = False
+            progress.is_in_flight = False
             if progress.next_try == before:
-                progress.next_try = self.now + LOOK_AGAIN_S
-            self.news.set()
+                progress.next_try = self.now + DEFAULT_RETRY_S
+            self.wakeup.set()
 
-    def delay(self, item: D, error: ChainError) -> None:
+    def schedule_retry(self, item: D, error: ChainError) -> None:
         """Schedule a retry after a chain error. Reverts count as rejections, because each attempt may cost gas."""
         before, detail = item.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
         if isinstance(error, RevertedError):
-            item.progress.refused(self.now, detail, is_paid=error.was_mined)
+            item.progress.record_rejection(self.now, detail, is_paid=error.was_mined)
         else:
-            item.progress.delayed(self.now, detail, least_pause_s(error.reason))
+            item.progress.record_local_failure(self.now, detail, min_backoff_s(error.reason))
         if detail != before:
-            self.tell(item, "is done later", error.reason, error.detail)
+            self.log_event(item, "is done later", error.reason, error.detail)
 
-    def tell(self, item: D, event: str, reason: Reason, detail: str, is_bad: bool = False) -> None:
+    def log_event(self, item: D, event: str, reason: Reason, detail: str, is_bad: bool = False) -> None:
         """Log an event for the item, rate-limiting problems that affect the whole node."""
-        is_node_wide = reason in HOLDS_UP_NODE
+        is_node_wide = reason in NODE_BLOCKING_REASONS
         if is_node_wide and not self.repeated.times(reason):
             return
         log_method = log.warning if is_node_wide or is_bad else log.info
@@ -226,5 +226,5 @@ class Work(ABC, Generic[D]):
             reason=reason.code,
             detail=detail,
             tries=item.progress.tries,
-            **self.named(item),
+            **self.log_fields(item),
         )

@@ -15,31 +15,31 @@ from typing import Any
 
 import structlog
 
-from aggregator.attempt.events import ConflictProven, Opened, ResultArrived
+from aggregator.attempt.events import ConflictProven, ResultDelivered, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import SESSION, LeftToOthers, Progress, insist
-from aggregator.session_driver import Answer, Driver, Edges
+from aggregator.leader_rotation import SESSION_RETRY_POLICY, FailoverTracker, RetryState, retry_forever
+from aggregator.session_driver import ResponseEvent, SessionDependencies, SessionDriver
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.work.base import Work
-from aggregator.work.speculation import AheadOfChain
+from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick
 from messages.types import Attestation
 
-MAX_REMEMBERED = 256
+MAX_CLOSED_SESSIONS = 256
 """Maximum closed sessions kept for the status API and for late responses."""
-REMEMBERED_S = 7 * 86_400
+CLOSED_SESSION_TTL_S = 7 * 86_400
 """Maximum age of a closed session. An operator with no requests for a week drops out of the statistics."""
-MISSED_S = 60.0
+MISSING_EVENT_TIMEOUT_S = 60.0
 """Time after the contract reports an attempt as closed until the corresponding event is presumed lost."""
-READ_AGAIN_S = 600.0
+RESYNC_BACKOFF_S = 600.0
 """Base delay before the history is reread again for the same attempt. It doubles each time."""
 MAX_STEP_BACK_S = 60
 """Tolerated backward step in chain time, as caused by a reorg or by failover to a lagging endpoint."""
@@ -52,23 +52,23 @@ class OpenAttempt:
     """A phase attempt or task that accepts a result, or is waiting for its trigger."""
 
     work: OpenWork
-    progress: Progress
-    before: tuple[Address, ...] = ()
+    progress: RetryState
+    predecessors: tuple[Address, ...] = ()
     """The aggregators that precede this node in the leader rotation."""
     left_s: float = 0.0
     """The seconds that remained until the deadline when this node first saw the attempt."""
-    driver: Driver | None = None
+    driver: SessionDriver | None = None
     """The session's driver, or None before the session starts."""
     reading: asyncio.Task[Any] | None = None
     """The task that reads the attempt's parameters from the chain before the session starts."""
-    terms: AttemptTerms | None = None
+    terms: AttemptContext | None = None
     """The forecast parameters of a speculative attempt (see `speculation.py`), or None for a regular attempt."""
-    begins_anew: bool = False
+    needs_restart: bool = False
     """True if the session must be restarted because the state that it started from is obsolete."""
     is_discarded: bool = False
     """True for a speculative phase that depends on a failed forecast."""
 
-    def is_still(self, work: OpenWork | None) -> bool:
+    def matches(self, work: OpenWork | None) -> bool:
         """Return True if `work`, as open on-chain, is the same attempt as this one.
 
         A speculative attempt has only a forecast deadline, so the deadline is ignored. It matches only while its
@@ -94,21 +94,21 @@ class PhaseWork(Work[OpenAttempt]):
     """The job that runs all sessions for one work source. Use it only from the event loop."""
 
     source: WorkSource
-    edges: Edges
-    ahead: AheadOfChain | None = None
+    edges: SessionDependencies
+    ahead: SpeculativeExecutor | None = None
     """The speculative executor, which runs phases before they start on-chain."""
-    read_again: Callable[[], None] = lambda: None
+    request_resync: Callable[[], None] = lambda: None
     """Callback that rereads the chain's history when events appear to be missing."""
-    compare_rounds: Callable[[Attestation, AttemptTerms], None] | None = None
+    compare_rounds: Callable[[Attestation, AttemptContext], None] | None = None
     """Receives every attestation of a known attempt, to detect conflicts across rounds."""
     attempts: dict[ObservationSlot, OpenAttempt] = field(default_factory=dict)
     """All open attempts, keyed by the slot of the whole phase."""
-    drivers: dict[ObservationSlot, Driver] = field(default_factory=dict)
+    drivers: dict[ObservationSlot, SessionDriver] = field(default_factory=dict)
     """The drivers of the running sessions."""
-    remembered: OrderedDict[ObservationSlot, Driver] = field(default_factory=OrderedDict)
+    closed_sessions: OrderedDict[ObservationSlot, SessionDriver] = field(default_factory=OrderedDict)
     chain_time: ChainTime | None = None
     """The chain time at the head block, or None before the first block."""
-    left_to_others: LeftToOthers = field(default_factory=LeftToOthers)
+    failover: FailoverTracker = field(default_factory=FailoverTracker)
     _remembered_by_set: Counter[OperatorSetId] = field(default_factory=Counter)
 
     # ── Reconciliation with the chain ─────────────────────────────────────────────────────────────────────
@@ -121,13 +121,13 @@ class PhaseWork(Work[OpenAttempt]):
         """Apply a chain event, and record a completed phase as activity of its submitter."""
         self.source.add(logged)
         if isinstance(logged.event, PhaseCompleted):
-            self.left_to_others.submitted(logged.event.submitter, self.now)
+            self.failover.record_submission(logged.event.submitter, self.now)
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events, which may reveal more open attempts."""
         self.source.add_earlier(earlier)
         if earlier.events and self.chain_time is not None:
-            self._compare(self.chain_time)
+            self._reconcile(self.chain_time)
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo reorged events, and restart the sessions whose start event was removed.
@@ -138,7 +138,7 @@ class PhaseWork(Work[OpenAttempt]):
         self.source.rewind(first_removed)
         if self.chain_time is not None:
             still_open = {work.started for work in self.source.open_work(self.chain_time)}
-            self._begin_anew(
+            self._restart_sessions(
                 attempt
                 for attempt in self.attempts.values()
                 if attempt.terms is None and attempt.work.started not in still_open
@@ -150,23 +150,23 @@ class PhaseWork(Work[OpenAttempt]):
         if before is not None and now < before - MAX_STEP_BACK_S:
             # A session's clock is monotonic, so it may have expired on a wrong timestamp. Restart all sessions.
             log.warning("an endpoint has told a false time", kind=self.name, told=before, now=now)
-            self._begin_anew(self.attempts.values())
+            self._restart_sessions(self.attempts.values())
         self.chain_time = now
         if self.ahead is not None:
             self.ahead.block_at = self.now
-        self.turns.blocks_take(head.block_s)
-        self.edges.changes.tell()
+        self.turns.set_block_time(head.block_s)
+        self.edges.changes.notify()
         if now != before:
             for driver in self.drivers.values():
-                driver.tell_time(now)
-        self._compare(now, is_first=before is None)
+                driver.advance_chain_time(now)
+        self._reconcile(now, is_first=before is None)
         if self._has_missed_events(now - head.block.timestamp):
-            self.read_again()
+            self.request_resync()
 
-    def relisted(self) -> None:
+    def on_allowlist_read(self) -> None:
         """Restart the sessions that were opened with a different aggregator allowlist than the current one."""
-        listed = self.turns.listed
-        self._begin_anew(
+        listed = self.turns.allowlist
+        self._restart_sessions(
             attempt
             for attempt in self.attempts.values()
             if attempt.driver is not None
@@ -174,16 +174,16 @@ class PhaseWork(Work[OpenAttempt]):
             and attempt.driver.session.terms.aggregators != listed
         )
 
-    def let_go(self) -> None:
+    def close_all(self) -> None:
         """Close all sessions at shutdown. In-flight transactions drain, and other aggregators take over the rest."""
         for attempt in self.attempts.values():
             attempt.end()
         self.attempts.clear()
 
-    def _compare(self, now: ChainTime, is_first: bool = False) -> None:
+    def _reconcile(self, now: ChainTime, is_first: bool = False) -> None:
         wanted = {work.slot: work for work in self.source.open_work(now)}
         for slot, known in list(self.attempts.items()):
-            if known.is_discarded or known.is_still(wanted.get(slot)) or self._is_yet_to_start(known):
+            if known.is_discarded or known.matches(wanted.get(slot)) or self._is_yet_to_start(known):
                 continue
             del self.attempts[slot]
             known.end()
@@ -192,8 +192,8 @@ class PhaseWork(Work[OpenAttempt]):
         for slot, work in wanted.items():
             if slot not in self.attempts:
                 # Skip the failover delay at startup: these attempts may already have waited a long time.
-                self.attempts[slot] = self._opened(work, now, at_once=is_first)
-        self.news.set()
+                self.attempts[slot] = self._new_attempt(work, now, at_once=is_first)
+        self.wakeup.set()
 
     def _is_yet_to_start(self, attempt: OpenAttempt) -> bool:
         """Return True if the attempt is speculative and its phase is still pending on-chain."""
@@ -220,26 +220,28 @@ class PhaseWork(Work[OpenAttempt]):
             self.ahead.discard(execution_id, index)
         log.info("discarded speculative phases", execution=execution_id.hex(), phases=stale)
 
-    def open_ahead(self, terms: AttemptTerms) -> None:
+    def open_speculative(self, terms: AttemptContext) -> None:
         """Open a speculative attempt for a phase that pending certificates will start."""
         if terms.slot in self.attempts:
             return
         work = OpenWork(terms.slot, terms.started)
-        self.attempts[terms.slot] = OpenAttempt(work, Progress(self.now, SESSION), terms=terms)
-        self.news.set()
+        self.attempts[terms.slot] = OpenAttempt(work, RetryState(self.now, SESSION_RETRY_POLICY), terms=terms)
+        self.wakeup.set()
 
-    def _opened(self, work: OpenWork, now: ChainTime, at_once: bool) -> OpenAttempt:
-        attempt = OpenAttempt(work, Progress(self.now, SESSION), left_s=work.started.deadline - now)
-        if not at_once and self.turns.listed and self.source.may_wait(work):
-            attempt.before = self.turns.before(work.slot.execution_id, work.slot.phase_index)
-            if attempt.before:
-                self.left_to_others.add(work.slot, attempt.before[0])
+    def _new_attempt(self, work: OpenWork, now: ChainTime, at_once: bool) -> OpenAttempt:
+        attempt = OpenAttempt(
+            work, RetryState(self.now, SESSION_RETRY_POLICY), left_s=work.started.deadline - now
+        )
+        if not at_once and self.turns.allowlist and self.source.can_defer_to_leader(work):
+            attempt.predecessors = self.turns.predecessors(work.slot.execution_id, work.slot.phase_index)
+            if attempt.predecessors:
+                self.failover.add(work.slot, attempt.predecessors[0])
         return attempt
 
-    def _begin_anew(self, attempts: Iterable[OpenAttempt]) -> None:
+    def _restart_sessions(self, attempts: Iterable[OpenAttempt]) -> None:
         for attempt in attempts:
             if attempt.driver is not None:
-                attempt.begins_anew = True
+                attempt.needs_restart = True
                 attempt.driver.close()
 
     def _has_missed_events(self, behind_s: float) -> bool:
@@ -248,17 +250,18 @@ class PhaseWork(Work[OpenAttempt]):
         Some endpoints occasionally omit events, which would stall the following phases forever. `behind_s` is the age
         of the latest block whose events were read.
         """
-        timeout_s = MISSED_S + 2 * behind_s
+        timeout_s = MISSING_EVENT_TIMEOUT_S + 2 * behind_s
         overruled = [
             driver
             for attempt in self.attempts.values()
             if (driver := attempt.driver) is not None
-            and driver.overruled_at is not None
+            and driver.reported_closed_at is not None
             # Back off: some endpoints always omit the same event, and a reread blocks new events for minutes.
-            and self.now - driver.overruled_at > timeout_s + READ_AGAIN_S * (2**driver.read_again - 1)
+            and self.now - driver.reported_closed_at
+            > timeout_s + RESYNC_BACKOFF_S * (2**driver.resync_count - 1)
         ]
         for stalled in overruled:
-            stalled.read_again += 1
+            stalled.resync_count += 1
         return bool(overruled)
 
     # ── Running sessions ──────────────────────────────────────────────────────────────────────────────────
@@ -269,20 +272,26 @@ class PhaseWork(Work[OpenAttempt]):
 
     def ready_at(self, attempt: OpenAttempt) -> float:
         """Return when this node starts the attempt: at once as leader, or after the failover delay as a backup."""
-        if not attempt.before:
+        if not attempt.predecessors:
             return attempt.progress.since
-        delay_s = len(attempt.before) * self.turns.pace.turn_of(len(self.turns.listed), attempt.left_s)
-        return self.left_to_others.begins_at(attempt.progress.since, delay_s, attempt.left_s, attempt.before)
+        delay_s = len(attempt.predecessors) * self.turns.pace.turn_length_s(
+            len(self.turns.allowlist), attempt.left_s
+        )
+        return self.failover.failover_at(
+            attempt.progress.since, delay_s, attempt.left_s, attempt.predecessors
+        )
 
     async def do(self, attempt: OpenAttempt) -> None:
         """Read the attempt's parameters and run its session until the attempt closes."""
         slot, now = attempt.work.slot, self.now
-        signed_at = self.left_to_others.take_over(slot)
+        signed_at = self.failover.take_over(slot)
         # The preceding aggregators could have submitted at any time since operators signed for them.
         waited_s = (
-            now - (attempt.progress.since if signed_at is None else signed_at) if attempt.before else 0.0
+            now - (attempt.progress.since if signed_at is None else signed_at)
+            if attempt.predecessors
+            else 0.0
         )
-        attempt.before = ()
+        attempt.predecessors = ()
         spans = self.edges.spans.begin(slot)
         attempt.driver, attempt.reading = None, asyncio.current_task()
         try:
@@ -290,13 +299,13 @@ class PhaseWork(Work[OpenAttempt]):
                 log_fields = {"execution": slot.execution_id.hex(), "phase": slot.phase_index}
                 terms = attempt.terms
                 if terms is None:
-                    terms = await insist(partial(self.source.read_terms, attempt.work), **log_fields)
+                    terms = await retry_forever(partial(self.source.read_context, attempt.work), **log_fields)
             absent = self.edges.proofs.absent_in(slot.execution_id)
             session = PhaseSession(replace(terms, delay_s=waited_s, absent_before=absent), self.turns.pace)
-            attempt.driver = Driver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
-            attempt.driver.put(Opened())
+            attempt.driver = SessionDriver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
+            attempt.driver.put(SessionOpened())
             if self.chain_time is not None:
-                attempt.driver.tell_time(self.chain_time)
+                attempt.driver.advance_chain_time(self.chain_time)
             self.drivers[slot] = attempt.driver
             await attempt.driver.run()
         finally:
@@ -304,48 +313,55 @@ class PhaseWork(Work[OpenAttempt]):
             spans.end(is_decided)
             if attempt.driver is not None:
                 is_kept = attempt.terms is None or (is_decided and not attempt.is_discarded)
-                self._ended(slot, attempt.driver, is_kept)
+                self._on_session_ended(slot, attempt.driver, is_kept)
             if attempt.terms is not None and not is_decided and not attempt.is_discarded:
-                self._given_up_ahead(attempt, attempt.terms)
-            if attempt.begins_anew:
-                attempt.begins_anew, attempt.progress.next_try = False, self.now
+                self._on_speculation_failed(attempt, attempt.terms)
+            if attempt.needs_restart:
+                attempt.needs_restart, attempt.progress.next_try = False, self.now
 
-    def _given_up_ahead(self, attempt: OpenAttempt, terms: AttemptTerms) -> None:
+    def _on_speculation_failed(self, attempt: OpenAttempt, terms: AttemptContext) -> None:
         """Leave an uncertified phase to the next speculative round, or to its start on the chain."""
         if self.attempts.get(terms.slot) is attempt:
             del self.attempts[terms.slot]
-            following = None if attempt.driver is None else attempt.driver.session.next_round_ahead
+            following = None if attempt.driver is None else attempt.driver.session.next_speculative_round
             if following is not None:
-                self.open_ahead(replace(terms, round_ahead=following))
+                self.open_speculative(replace(terms, speculative_round=following))
                 return
         if self.ahead is not None:
-            self.ahead.given_up(terms, attempt.driver is not None and attempt.driver.session.is_unsuited)
+            self.ahead.on_session_failed(
+                terms, attempt.driver is not None and attempt.driver.session.is_speculation_unsupported
+            )
 
-    def named(self, attempt: OpenAttempt) -> dict[str, object]:
+    def log_fields(self, attempt: OpenAttempt) -> dict[str, object]:
         """Return the fields that identify the attempt in logs."""
         return {"execution": attempt.work.slot.execution_id.hex(), "phase": attempt.work.slot.phase_index}
 
-    def _ended(self, slot: ObservationSlot, driver: Driver, is_kept: bool) -> None:
+    def _on_session_ended(self, slot: ObservationSlot, driver: SessionDriver, is_kept: bool) -> None:
         self.turns.pace.load.unanswered.discard(id(driver))
         if self.drivers.get(slot) is driver:
             del self.drivers[slot]
             if is_kept:
-                self.edges.metrics.ended(driver)
+                self.edges.metrics.record_closed(driver)
                 self._remember(slot, driver)
 
-    def _remember(self, slot: ObservationSlot, driver: Driver) -> None:
+    def _remember(self, slot: ObservationSlot, driver: SessionDriver) -> None:
         """Keep a closed session, evicting expired ones and, when full, the oldest of the busiest operator set.
 
         Rarely used sets therefore stay visible in the statistics, and unused ones eventually disappear.
         """
         self._forget(slot)
-        self.remembered[slot] = driver
+        self.closed_sessions[slot] = driver
         self._remembered_by_set[driver.session.terms.operator_set] += 1
-        for old in list(takewhile(lambda slot: self.remembered[slot].over_s > REMEMBERED_S, self.remembered)):
+        for old in list(
+            takewhile(
+                lambda slot: self.closed_sessions[slot].closed_for_s > CLOSED_SESSION_TTL_S,
+                self.closed_sessions,
+            )
+        ):
             self._forget(old)
-        if len(self.remembered) > MAX_REMEMBERED:
+        if len(self.closed_sessions) > MAX_CLOSED_SESSIONS:
             ((busiest, _),) = self._remembered_by_set.most_common(1)
-            known = self.remembered.items()
+            known = self.closed_sessions.items()
             self._forget(
                 next(
                     slot
@@ -356,17 +372,19 @@ class PhaseWork(Work[OpenAttempt]):
 
     def _forget(self, slot: ObservationSlot) -> None:
         """Remove a closed session from the history, if present."""
-        driver = self.remembered.pop(slot, None)
+        driver = self.closed_sessions.pop(slot, None)
         if driver is not None:
             self._remembered_by_set[driver.session.terms.operator_set] -= 1
 
     # ── Routing responses to sessions ─────────────────────────────────────────────────────────────────────
 
-    def route(self, response: Answer, slot: ObservationSlot, traceparent: str | None = None) -> Reason | None:
+    def route(
+        self, response: ResponseEvent, slot: ObservationSlot, traceparent: str | None = None
+    ) -> Reason | None:
         """Pass a response to the session for the whole-phase `slot`. Return a rejection reason if it is unknown."""
         driver, closed_driver = self.drivers.get(slot), None
         if driver is None:
-            closed_driver = self.remembered.get(slot)
+            closed_driver = self.closed_sessions.get(slot)
         elif driver.closed_at is not None:
             driver, closed_driver = None, driver
         if self.compare_rounds is not None and isinstance(response.message, Attestation):
@@ -374,26 +392,26 @@ class PhaseWork(Work[OpenAttempt]):
             if known is not None:
                 self.compare_rounds(response.message, known.session.terms)
         if driver is not None:
-            driver.spans.heard(response.message, traceparent)
+            driver.spans.record_response(response.message, traceparent)
             driver.put(response)
         elif closed_driver is not None:
             # The driver has stopped, so update the session directly. It still records late and outvoted operators.
-            closed_driver.answers.heard(response, self.now)
+            closed_driver.answers.record(response, self.now)
             try:
                 closed_driver.session.receive(response, self.now)
-                closed_driver.edges.changes.tell(slot.execution_id)
+                closed_driver.edges.changes.notify(slot.execution_id)
             except Exception:
                 # A failure in a closed session must not stop the processing of other sessions' responses.
                 log.exception("a session failed", execution=slot.execution_id.hex(), phase=slot.phase_index)
                 self._forget(slot)
         elif slot not in self.attempts:
-            return self.source.why_no_session(slot)
+            return self.source.no_session_reason(slot)
         return None
 
     def show_conflict(self, evidence: Equivocation) -> None:
         """Add evidence across rounds to the status of its attempt, if that is still known."""
         slot = evidence.slot.observation_slot.at_tick(Tick(0))
-        driver = self.drivers.get(slot) or self.remembered.get(slot)
+        driver = self.drivers.get(slot) or self.closed_sessions.get(slot)
         if driver is None:
             return
         event = ConflictProven(evidence.operator, evidence.slot.tick)
@@ -401,15 +419,15 @@ class PhaseWork(Work[OpenAttempt]):
             driver.put(event)
         else:
             driver.session.receive(event, self.now)
-            self.edges.changes.tell(slot.execution_id)
+            self.edges.changes.notify(slot.execution_id)
 
-    def result_arrived(self, execution_id: ExecutionId) -> None:
+    def on_result_delivered(self, execution_id: ExecutionId) -> None:
         """Make phases that wait for a delivery resend their requests immediately, instead of at the next poll."""
         for slot, driver in self.drivers.items():
             if slot.execution_id == execution_id and driver.session.terms.awaits_delivery:
-                driver.put(ResultArrived())
+                driver.put(ResultDelivered())
 
-    def known(self) -> Iterator[Driver]:
+    def all_drivers(self) -> Iterator[SessionDriver]:
         """Yield the drivers of the remembered closed sessions, then those of the running sessions."""
-        yield from self.remembered.values()
+        yield from self.closed_sessions.values()
         yield from self.drivers.values()

@@ -9,7 +9,7 @@ operators sign those phases immediately, and the execution's certificates are su
 A forecast fails if another certificate is mined first, or a new operator table is pinned. The phase that started
 differently then runs normally, the speculation that depends on it is discarded, and its new certificate starts
 speculation again. An operator signs each speculative round once, so a handler phase whose round was used for the failed
-forecast is requested in the next round (`HANDLER_ROUNDS_AHEAD`). A COORDINATION phase has one round per aggregator, and
+forecast is requested in the next round (`SPECULATIVE_HANDLER_ROUNDS`). A COORDINATION phase has one round per aggregator, and
 waits for its on-chain start if that round was used.
 """
 
@@ -20,8 +20,8 @@ from typing import Any
 
 import structlog
 
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import pause_s
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import backoff_s
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.digests import inputs_hash
@@ -33,14 +33,14 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, can_go_ahead
-from messages.fields import MAX_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, can_run_speculatively
+from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 
-LEAST_BLOCK_S = 2.0
+MIN_BLOCK_TIME_S = 2.0
 """Minimum block time for speculation. With faster blocks it saves no time."""
-HELD_SHARE = 0.5
+BATCH_WINDOW_FRACTION = 0.5
 """The fraction of the block time during which certificates are held for batching. Later ones are sent immediately."""
-MAX_BYTES = 262_144
+MAX_CERTIFICATE_BYTES = 262_144
 """Maximum total size of the certificates attached to a speculative request."""
 FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
 """Speculation pauses after the endpoint or a phase's operators have rejected it. A rejection may be transient, so the
@@ -64,28 +64,28 @@ class Backoff:
         """Count a rejection, unless it falls into the current pause. Return the seconds until the retry."""
         if now >= self.retry_at:
             self.failures += 1
-            self.retry_at = now + pause_s(self.failures, FIRST_BACKOFF_S, LONGEST_BACKOFF_S)
+            self.retry_at = now + backoff_s(self.failures, FIRST_BACKOFF_S, LONGEST_BACKOFF_S)
         return self.retry_at - now
 
 
 @dataclass(slots=True, eq=False)
-class JointSubmission:
+class SubmissionBatch:
     """A batch of certificates that are submitted in one transaction."""
 
     is_contested: bool
     """True if another aggregator may have submitted one of the certificates or their dependencies."""
-    may_go: asyncio.Event = field(default_factory=asyncio.Event)
+    released: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 @dataclass(slots=True, eq=False)
-class ExecutionAhead:
+class SpeculativeExecution:
     """The speculative state of one execution: its unmined certificates and running speculative phases."""
 
     certified: dict[PhaseIndex, SubmitPhaseResult] = field(default_factory=dict)
     """Certified results that are not mined yet, in certification order."""
-    at_work: set[PhaseIndex] = field(default_factory=set)
+    running_phases: set[PhaseIndex] = field(default_factory=set)
     """The phases that operators are executing speculatively."""
-    next: JointSubmission | None = None
+    next: SubmissionBatch | None = None
 
     @property
     def certificates(self) -> tuple[PhaseCertificate, ...]:
@@ -97,18 +97,18 @@ class ExecutionAhead:
 
 
 @dataclass(slots=True)
-class AheadOfChain:
+class SpeculativeExecutor:
     """Coordinates speculative execution for all executions on this node. Use it only from the event loop."""
 
     source: PhaseSource
     send: SendCall
-    open: Callable[[AttemptTerms], None]
+    open: Callable[[AttemptContext], None]
     """Callback that opens a speculative session."""
     _companions: list[Companion] = field(default_factory=list)
-    executions: dict[ExecutionId, ExecutionAhead] = field(default_factory=dict)
+    executions: dict[ExecutionId, SpeculativeExecution] = field(default_factory=dict)
     block_at: float = 0.0
     """The event loop time at which the head block was seen."""
-    _endpoint: Backoff = field(default_factory=Backoff)
+    _endpoint_backoff: Backoff = field(default_factory=Backoff)
     _rejected: dict[tuple[WorkflowId, PhaseIndex], Backoff] = field(default_factory=dict)
     """Phases that their operators cannot execute speculatively."""
     _blocks_are_fast: bool = False
@@ -121,12 +121,12 @@ class AheadOfChain:
         """Send a call, batching a phase result with the results of the phases that it starts. Raises ChainError."""
         if not isinstance(call, SubmitPhaseResult) or not self._is_worthwhile():
             return await self.send(call)
-        speculative = self.executions.setdefault(call.execution_id, ExecutionAhead())
+        speculative = self.executions.setdefault(call.execution_id, SpeculativeExecution())
         speculative.certified[call.phase_index] = call
         try:
-            await self._look_ahead(call, speculative)
-            speculative.at_work.discard(call.phase_index)
-            batch = await self._wait_for_others(call, speculative)
+            await self._forecast_next_phases(call, speculative)
+            speculative.running_phases.discard(call.phase_index)
+            batch = await self._wait_for_batch(call, speculative)
             if speculative.certified.get(call.phase_index) is not call:
                 raise ChainError(
                     Reason.NOT_AHEAD,
@@ -145,17 +145,17 @@ class AheadOfChain:
     def _is_worthwhile(self) -> bool:
         """Return True if blocks are slow enough for speculation, and log when that changes."""
         block_s = self.source.turns.pace.block_s
-        are_fast = 0 < block_s < LEAST_BLOCK_S
+        are_fast = 0 < block_s < MIN_BLOCK_TIME_S
         if are_fast and not self._blocks_are_fast:
             detail = (
-                f"The block time is {block_s:.2g} s; speculation needs at least {LEAST_BLOCK_S:g} s to save "
+                f"The block time is {block_s:.2g} s; speculation needs at least {MIN_BLOCK_TIME_S:g} s to save "
                 "time."
             )
             log.info("speculation is off", detail=detail)
         elif self._blocks_are_fast and not are_fast:
             log.info("speculation is on again")
         self._blocks_are_fast = are_fast
-        return block_s >= LEAST_BLOCK_S
+        return block_s >= MIN_BLOCK_TIME_S
 
     async def _send_with_companions(self, call: SubmitPhaseResult) -> Receipt:
         if not self._companions:
@@ -172,85 +172,87 @@ class AheadOfChain:
             raise outcome
         return outcome
 
-    async def _wait_for_others(self, call: SubmitPhaseResult, speculative: ExecutionAhead) -> JointSubmission:
+    async def _wait_for_batch(
+        self, call: SubmitPhaseResult, speculative: SpeculativeExecution
+    ) -> SubmissionBatch:
         """Hold the certificate until the execution has no running speculative phase, or the next block is near."""
         loop, pace = asyncio.get_running_loop(), self.source.turns.pace
         is_first = len(speculative.certified) == 1
-        batch = speculative.next = speculative.next or JointSubmission(
+        batch = speculative.next = speculative.next or SubmissionBatch(
             call.is_contested if is_first else True
         )
-        until = self.block_at + HELD_SHARE * pace.block_s
-        timer = loop.call_at(until, self._let_go, speculative)
+        until = self.block_at + BATCH_WINDOW_FRACTION * pace.block_s
+        timer = loop.call_at(until, self._release_batch, speculative)
         try:
-            if not speculative.at_work or loop.time() >= until:
-                self._let_go(speculative)
+            if not speculative.running_phases or loop.time() >= until:
+                self._release_batch(speculative)
                 # Yield so that the waiting certificates are sent first, since each depends on its predecessors.
                 await asyncio.sleep(0)
-            await batch.may_go.wait()
+            await batch.released.wait()
         finally:
             timer.cancel()
         return batch
 
-    def _let_go(self, speculative: ExecutionAhead) -> None:
+    def _release_batch(self, speculative: SpeculativeExecution) -> None:
         if speculative.next is not None:
-            speculative.next.may_go.set()
+            speculative.next.released.set()
             speculative.next = None
 
     # ── Forecasting ───────────────────────────────────────────────────────────────────────────────────────
 
-    async def _look_ahead(self, call: SubmitPhaseResult, speculative: ExecutionAhead) -> None:
+    async def _forecast_next_phases(self, call: SubmitPhaseResult, speculative: SpeculativeExecution) -> None:
         """Simulate the pending certificates, and open a session for each phase that they will start."""
         execution = self.source.history.executions.get(call.execution_id)
-        if execution is None or len(speculative.certified) >= MAX_AHEAD:
+        if execution is None or len(speculative.certified) >= MAX_SPECULATIVE_CERTIFICATES:
             return
-        if call.round >= FIRST_ROUND_AHEAD:
+        if call.round >= FIRST_SPECULATIVE_ROUND:
             self._rejected.pop((execution.workflow_id, call.phase_index), None)
         certified = speculative.certificates
         if (
             sum(len(certificate.result) + len(certificate.certificate) for certificate in certified)
-            > MAX_BYTES
+            > MAX_CERTIFICATE_BYTES
         ):
             return
         try:
             workflow = await self.source.workflow(execution.workflow_id)
-            waiting = self._waiting(execution, range(len(workflow.definition.phases)), speculative)
+            waiting = self._candidate_phases(execution, range(len(workflow.definition.phases)), speculative)
             if not waiting:
                 return
             views = await self.source.chain.phases_after(call.execution_id, certified, waiting)
             if views is None:
-                retry_s = self._endpoint.extend(asyncio.get_running_loop().time())
+                retry_s = self._endpoint_backoff.extend(asyncio.get_running_loop().time())
                 log.warning("speculation is off", detail=CANNOT_SIMULATE, retry_s=round(retry_s))
                 return
-            if self._endpoint.failures:
-                self._endpoint = Backoff()
+            if self._endpoint_backoff.failures:
+                self._endpoint_backoff = Backoff()
                 log.info("speculation is on again")
             for index, view in zip(waiting, views, strict=True):
-                if view.status is PhaseStatus.ACTIVE and index not in speculative.at_work:
-                    await self._begin(execution, index, view, speculative, certified)
+                if view.status is PhaseStatus.ACTIVE and index not in speculative.running_phases:
+                    await self._open_session(execution, index, view, speculative, certified)
         except ChainError as error:
             log.info("speculation was skipped", reason=error.reason.code, detail=error.detail)
 
-    def _waiting(
-        self, execution: ExecutionState, phases: Iterable[int], speculative: ExecutionAhead
+    def _candidate_phases(
+        self, execution: ExecutionState, phases: Iterable[int], speculative: SpeculativeExecution
     ) -> Sequence[PhaseIndex]:
         now = asyncio.get_running_loop().time()
-        if now < self._endpoint.retry_at:
+        if now < self._endpoint_backoff.retry_at:
             return ()
         return [
             index
             for index in map(PhaseIndex, phases)
             if execution.phase(index).status is PhaseStatus.PENDING
             and index not in speculative.certified
-            and index not in speculative.at_work
+            and index not in speculative.running_phases
             and now >= self._rejected.get((execution.workflow_id, index), Backoff()).retry_at
         ]
 
-    async def _begin(
+    async def _open_session(
         self,
         execution: ExecutionState,
         index: PhaseIndex,
         view: PhaseView,
-        speculative: ExecutionAhead,
+        speculative: SpeculativeExecution,
         certified: tuple[PhaseCertificate, ...],
     ) -> None:
         started = open_attempt(execution.execution_id, index, view)
@@ -260,16 +262,16 @@ class AheadOfChain:
         )
         if (
             started is None
-            or not can_go_ahead(phase, results)
+            or not can_run_speculatively(phase, results)
             or inputs_hash(execution.payload, results, None) != view.inputs_hash
         ):
             return
         table = await self.source.chain.operator_table(view.operator_set, view.reference_timestamp)
-        if index in speculative.at_work:
+        if index in speculative.running_phases:
             return
-        speculative.at_work.add(index)
+        speculative.running_phases.add(index)
         self.open(
-            AttemptTerms(
+            AttemptContext(
                 me=self.source.turns.me,
                 slot=self.source.slot(started),
                 started=started,
@@ -284,10 +286,10 @@ class AheadOfChain:
             )
         )
 
-    def given_up(self, terms: AttemptTerms, is_unsuited: bool) -> None:
+    def on_session_failed(self, terms: AttemptContext, is_unsuited: bool) -> None:
         """Clean up after a speculative session ended without a certificate.
 
-        If `is_unsuited` is True, the operators cannot run this phase speculatively, and speculation for it backs off.
+        If `is_speculation_unsupported` is True, the operators cannot run this phase speculatively, and speculation for it backs off.
         """
         execution_id, index = terms.slot.execution_id, terms.slot.phase_index
         execution = self.source.history.executions.get(execution_id)
@@ -313,12 +315,12 @@ class AheadOfChain:
         speculative = self.executions.get(execution_id)
         if speculative is not None:
             speculative.certified.pop(index, None)
-            speculative.at_work.discard(index)
-            if not speculative.at_work:
-                self._let_go(speculative)
+            speculative.running_phases.discard(index)
+            if not speculative.running_phases:
+                self._release_batch(speculative)
 
 
-def _result(execution: ExecutionState, index: PhaseIndex, speculative: ExecutionAhead) -> bytes | None:
+def _result(execution: ExecutionState, index: PhaseIndex, speculative: SpeculativeExecution) -> bytes | None:
     """Return a phase's certified or mined result, or None if the phase has no result."""
     if index in speculative.certified:
         return speculative.certified[index].result

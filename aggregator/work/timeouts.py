@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from aggregator.leader_rotation import CLOSING, Progress
+from aggregator.leader_rotation import TIMEOUT_RETRY_POLICY, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
@@ -17,7 +17,7 @@ class MissedDeadline:
     """A phase attempt that is still open after its deadline."""
 
     attempt: OpenAttempt
-    progress: Progress
+    progress: RetryState
 
     @property
     def started(self) -> PhaseStarted:
@@ -40,10 +40,11 @@ class TimeoutWork(Work[MissedDeadline]):
             attempt for attempt in self.phases.attempts.values() if attempt.work.started.deadline < head.now
         )
         self.missed = {
-            attempt: self.missed.get(attempt) or MissedDeadline(attempt, Progress(self.now, CLOSING))
+            attempt: self.missed.get(attempt)
+            or MissedDeadline(attempt, RetryState(self.now, TIMEOUT_RETRY_POLICY))
             for attempt in late
         }
-        self.news.set()
+        self.wakeup.set()
 
     def due(self) -> Iterable[MissedDeadline]:
         """Return the attempts that are still open after their deadline."""
@@ -51,7 +52,7 @@ class TimeoutWork(Work[MissedDeadline]):
 
     def ready_at(self, expired: MissedDeadline) -> float:
         """Return the start of this node's turn, using the same leader rotation as the phase itself."""
-        return self.turns.begins_at(
+        return self.turns.turn_starts_at(
             expired.progress, expired.started.execution_id, expired.started.phase_index
         )
 
@@ -60,8 +61,8 @@ class TimeoutWork(Work[MissedDeadline]):
         call = CheckPhaseTimeout(expired.started.execution_id, expired.started.phase_index)
         session = expired.attempt.driver
         await (self.send(call) if session is None else session.send(call))
-        expired.progress.done(self.now)
+        expired.progress.mark_done(self.now)
 
-    def named(self, expired: MissedDeadline) -> dict[str, object]:
+    def log_fields(self, expired: MissedDeadline) -> dict[str, object]:
         """Return the fields that identify the attempt in logs."""
         return {"execution": expired.started.execution_id.hex(), "phase": expired.started.phase_index}

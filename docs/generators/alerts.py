@@ -5,7 +5,7 @@ import json
 from hourglass.monitoring.alerts.expressions import prometheus_duration
 from hourglass.monitoring.alerts.rules import RULES, Rule
 
-NOTE = """\
+HEADER = """\
 # Alerts for agents and aggregators. `promtool test rules alerts_test.yaml` shows when each fires.
 # Written by docs/generate.py from hourglass/monitoring/alerts/rules.py: change that, then run `make docs`.
 groups:
@@ -16,10 +16,10 @@ groups:
 
 def page() -> str:
     """Return the contents of `deploy/monitoring/alerts.yaml`."""
-    return NOTE + "\n".join(map(_rule, RULES))
+    return HEADER + "\n".join(map(_format_rule, RULES))
 
 
-def _rule(rule: Rule) -> str:
+def _format_rule(rule: Rule) -> str:
     lines = [
         f"- alert: {rule.name}",
         "  expr: >-",

@@ -6,12 +6,12 @@ from typing import Any
 import yaml
 
 from hourglass.bus.port import StreamSpec
-from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.cli.config.schema import attribute_docstrings, one_line
 from messages import fields
 from messages.fields import Shape
 from messages.subjects import PHASES, REQUEST_VERBS, RESPONSE_VERBS, RESPONSES, TASK_VERB, VERB_OF
 from messages.types import PhaseRequest
-from messages.wire import KINDS, MAX_MESSAGE_BYTES, TABLES, VERSION
+from messages.wire import KINDS, MAX_MESSAGE_BYTES, MESSAGE_CODECS, VERSION
 
 NOTE = "# Written by docs/generate.py from the code: change the code, then run `make docs`.\n"
 HOUR_S = 3_600
@@ -35,7 +35,7 @@ PARAMETERS = {
     ),
 }
 TRACEPARENT = "The sender's W3C Trace Context within the execution's trace. Optional and unverified."
-NAMED: Mapping[int, str] = {
+SHAPE_NAMES: Mapping[int, str] = {
     id(shape): name.lower() for name, shape in vars(fields).items() if isinstance(shape, Shape)
 }
 """Schema names of the shapes that `messages.fields` defines as constants, keyed by object ID."""
@@ -59,11 +59,11 @@ def description() -> str:
         "channels": {verb: _channel(verb, verbs[verb], stream) for verb, stream in streams.items()},
         "operations": {verb: _operation(verb, verbs[verb]) for verb in streams},
         "components": {
-            "messages": {kind: _message(kind) for kind in TABLES},
+            "messages": {kind: _message(kind) for kind in MESSAGE_CODECS},
             "schemas": {
-                NAMED[id(shape)]: _plain(shape.schema)
+                SHAPE_NAMES[id(shape)]: _resolve_shapes(shape.schema)
                 for shape in vars(fields).values()
-                if id(shape) in NAMED
+                if id(shape) in SHAPE_NAMES
             },
             "parameters": {name: {"description": text} for name, text in PARAMETERS.items()},
         },
@@ -92,13 +92,13 @@ def _operation(verb: str, kinds: list[str]) -> dict[str, Any]:
 
 
 def _message(kind: str) -> dict[str, Any]:
-    message_class, shapes = TABLES[kind]
-    descriptions = attribute_words(message_class)
+    message_class, shapes = MESSAGE_CODECS[kind]
+    descriptions = attribute_docstrings(message_class)
     body = {
         "type": "object",
         "required": [name for name, shape in shapes.items() if not shape.optional],
         "properties": {
-            name: _part(shape) | ({"description": descriptions[name]} if name in descriptions else {})
+            name: _field_schema(shape) | ({"description": descriptions[name]} if name in descriptions else {})
             for name, shape in shapes.items()
         },
     }
@@ -122,22 +122,24 @@ def _message(kind: str) -> dict[str, Any]:
     }
 
 
-def _part(shape: Shape) -> dict[str, Any]:
+def _field_schema(shape: Shape) -> dict[str, Any]:
     """Return the schema of a field. A `$ref` allows no sibling keys, so it is wrapped in `allOf`."""
-    name = NAMED.get(id(shape))
-    plain: dict[str, Any] = _plain(shape.schema)
+    name = SHAPE_NAMES.get(id(shape))
+    plain: dict[str, Any] = _resolve_shapes(shape.schema)
     return plain if name is None else {"allOf": [{"$ref": f"#/components/schemas/{name}"}]}
 
 
-def _plain(schema: Any) -> Any:
+def _resolve_shapes(schema: Any) -> Any:
     """Convert a schema to plain JSON data, replacing named shapes with `$ref` entries."""
     match schema:
         case Shape():
-            name = NAMED.get(id(schema))
-            return _plain(schema.schema) if name is None else {"$ref": f"#/components/schemas/{name}"}
+            name = SHAPE_NAMES.get(id(schema))
+            return (
+                _resolve_shapes(schema.schema) if name is None else {"$ref": f"#/components/schemas/{name}"}
+            )
         case Mapping():
-            return {name: _plain(value) for name, value in schema.items()}
+            return {name: _resolve_shapes(value) for name, value in schema.items()}
         case list():
-            return [_plain(item) for item in schema]
+            return [_resolve_shapes(item) for item in schema]
         case plain:
             return plain

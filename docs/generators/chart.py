@@ -19,28 +19,28 @@ PROGRAMS: dict[str, type[BaseModel]] = {
 }
 ADDED_BY_THE_CHART = frozenset({"journal", "api"})
 
-TEXT = {"type": "string"}
+STRING = {"type": "string"}
 NAMES = {"type": "array", "items": {"type": "string", "minLength": 1}, "uniqueItems": True}
-SWITCH = {"type": "boolean"}
+BOOLEAN = {"type": "boolean"}
 KUBERNETES_OBJECT = {"type": "object"}
 KUBERNETES_OBJECTS = {"type": "array", "items": KUBERNETES_OBJECT}
 
 
-def _section(**properties: Any) -> dict[str, Any]:
+def _object_schema(**properties: Any) -> dict[str, Any]:
     return {"type": "object", "additionalProperties": False, "properties": properties}
 
 
-VALUES = _section(
+VALUES = _object_schema(
     program={"enum": list(PROGRAMS)},
     config=KUBERNETES_OBJECT,
     secrets=NAMES,
-    accounts=_section(secrets=NAMES, files={**NAMES, "minItems": 1}),
-    journal=_section(
-        size=TEXT, storageClassName=TEXT, accessMode={"enum": ["ReadWriteOncePod", "ReadWriteOnce"]}
+    accounts=_object_schema(secrets=NAMES, files={**NAMES, "minItems": 1}),
+    journal=_object_schema(
+        size=STRING, storageClassName=STRING, accessMode={"enum": ["ReadWriteOncePod", "ReadWriteOnce"]}
     ),
-    image=_section(
-        repository=TEXT,
-        tag=TEXT,
+    image=_object_schema(
+        repository=STRING,
+        tag=STRING,
         digest={"type": "string", "pattern": "^(sha256:[0-9a-f]{64})?$"},
         pullPolicy={"enum": ["Always", "IfNotPresent", "Never"]},
     ),
@@ -55,9 +55,11 @@ VALUES = _section(
     nodeSelector=KUBERNETES_OBJECT,
     tolerations=KUBERNETES_OBJECTS,
     affinity=KUBERNETES_OBJECT,
-    podDisruptionBudget=_section(maxUnavailable={"type": ["integer", "string", "null"]}),
-    networkPolicy=_section(enabled=SWITCH, **{"from": KUBERNETES_OBJECTS, "egress": KUBERNETES_OBJECTS}),
-    serviceMonitor=_section(enabled=SWITCH, interval=TEXT, labels=KUBERNETES_OBJECT),
+    podDisruptionBudget=_object_schema(maxUnavailable={"type": ["integer", "string", "null"]}),
+    networkPolicy=_object_schema(
+        enabled=BOOLEAN, **{"from": KUBERNETES_OBJECTS, "egress": KUBERNETES_OBJECTS}
+    ),
+    serviceMonitor=_object_schema(enabled=BOOLEAN, interval=STRING, labels=KUBERNETES_OBJECT),
     **{"global": KUBERNETES_OBJECT},
 )
 """Schema of the chart's own values. Helm adds `global` when the chart is used as a subchart."""
@@ -77,14 +79,15 @@ def schema() -> str:
         "title": "Values of the Hourglass chart",
         **VALUES,
         "allOf": [
-            _settings_of(program, model_schemas[model, "validation"]) for program, model in PROGRAMS.items()
+            _config_schema_for(program, model_schemas[model, "validation"])
+            for program, model in PROGRAMS.items()
         ],
         "$defs": definitions,
     }
     return json.dumps(values_schema, indent=2, ensure_ascii=False) + "\n"
 
 
-def _settings_of(program: str, settings: dict[str, Any]) -> dict[str, Any]:
+def _config_schema_for(program: str, settings: dict[str, Any]) -> dict[str, Any]:
     # The schema accepts an empty `config`, because the chart's templates reject it with a more helpful message.
     given = {"program": {"const": program}, "config": {"minProperties": 1}}
     return {"if": {"properties": given}, "then": {"properties": {"config": settings}}}

@@ -17,9 +17,15 @@ from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig, HeadersConfig
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.app import app
-from hourglass.cli.config.model_fields import is_list, is_map, part_of, required, section
-from hourglass.cli.config.models import SettingsKind, model_of
-from hourglass.cli.config.schema import one_line, schema_of, words_of
+from hourglass.cli.config.model_fields import (
+    child_annotation,
+    is_list,
+    is_map,
+    section_model,
+    unwrap_annotation,
+)
+from hourglass.cli.config.models import SettingsKind, load_settings_model
+from hourglass.cli.config.schema import build_schema, one_line, setting_descriptions
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 
 TITLES = {
@@ -41,8 +47,8 @@ SHARED: dict[type[BaseModel], tuple[str, str]] = {
 }
 """Settings blocks that appear in several files, each with the heading of its table and the prefix of its setting names.
 """
-HEAD = ("Setting", "Type", "Default", "Description")
-NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
+TABLE_HEADER = ("Setting", "Type", "Default", "Description")
+TYPE_NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
 INTRODUCTION = """\
 Each node reads one YAML file and rejects unknown settings. Environment variables override the file: for example,
 `HOURGLASS_BUS__URL` sets `bus.url`. [Configure a node](../operators/configure-a-node.md) shows how to validate a file
@@ -59,30 +65,30 @@ def settings() -> str:
     lines = [NOTE + "# Configuration\n", INTRODUCTION]
     for kind, title in TITLES.items():
         lines += [f"## {title}\n"]
-        lines += table(HEAD, _rows(model_of(kind)))
+        lines += table(TABLE_HEADER, _rows(load_settings_model(kind)))
     for model, (title, prefix) in SHARED.items():
-        lines += [f"## {title}\n", one_line(model.__doc__) + "\n", *table(HEAD, _rows(model, prefix))]
+        lines += [f"## {title}\n", one_line(model.__doc__) + "\n", *table(TABLE_HEADER, _rows(model, prefix))]
     return "\n".join(lines)
 
 
 def schema(kind: SettingsKind) -> Callable[[], str]:
     """Return a function that renders docs/reference/schemas/KIND.json."""
-    return lambda: json.dumps(schema_of(kind), indent=2) + "\n"
+    return lambda: json.dumps(build_schema(kind), indent=2) + "\n"
 
 
 def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]:
-    descriptions = words_of(model)
+    descriptions = setting_descriptions(model)
     for name, info in model.model_fields.items():
-        default = "required" if info.default is PydanticUndefined else f"`{_plain(info.default)}`"
+        default = "required" if info.default is PydanticUndefined else f"`{_format_default(info.default)}`"
         repeated = is_list(info.annotation)
-        inner = section(part_of(info.annotation, 0) if repeated else info.annotation)
+        inner = section_model(child_annotation(info.annotation, 0) if repeated else info.annotation)
         if inner in SHARED:
             anchor = re.sub(r"[^\w\- ]", "", SHARED[inner][0].lower()).replace(" ", "-")
             kind = f"[{'list' if repeated else 'block'}](#{anchor})"
             yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
             continue
         if inner is None:
-            yield f"`{prefix}{name}`", f"`{_name(info.annotation)}`", default, descriptions.get(name, "")
+            yield f"`{prefix}{name}`", f"`{_type_name(info.annotation)}`", default, descriptions.get(name, "")
             continue
         if not issubclass(type(info.default), BaseModel) and (
             repeated or descriptions.get(name) or info.default is None
@@ -92,7 +98,7 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
         yield from _rows(inner, f"{prefix}{name}{'[]' if repeated else ''}.")
 
 
-def _plain(default: object) -> object:
+def _format_default(default: object) -> object:
     """Format a default value for the settings table."""
     match default:
         case None:
@@ -107,17 +113,17 @@ def _plain(default: object) -> object:
             return default if isinstance(default, str) else json.dumps(default)
 
 
-def _name(annotation: Any) -> str:
+def _type_name(annotation: Any) -> str:
     """Return the YAML-oriented name of a type annotation."""
-    kind = required(annotation)
+    kind = unwrap_annotation(annotation)
     if is_list(annotation):
-        return f"list of {_name(get_args(kind)[0])}"
+        return f"list of {_type_name(get_args(kind)[0])}"
     if is_map(annotation):
-        return "map of " + " to ".join(_name(argument) for argument in get_args(kind))
-    return NAMES.get(kind, "value")
+        return "map of " + " to ".join(_type_name(argument) for argument in get_args(kind))
+    return TYPE_NAMES.get(kind, "value")
 
 
-SHARED_BY = 10
+COMMON_OPTION_THRESHOLD = 10
 """Minimum number of commands that must share an option for it to be listed once, as a common option."""
 COMPLETION = """\
 `hourglass --install-completion` installs shell completion for bash, zsh, fish or PowerShell. It completes commands,
@@ -130,7 +136,7 @@ def commands() -> str:
     root: Any = typer.main.get_command(app)
     found = [(path, command, _options(command)) for path, command in _walk(root, "hourglass")]
     used = Counter(row for _, _, rows in found for row in rows)
-    common = [row for row, times in used.items() if times >= SHARED_BY]
+    common = [row for row, times in used.items() if times >= COMMON_OPTION_THRESHOLD]
     lines = [
         NOTE + "# Commands\n",
         "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.\n",
@@ -149,7 +155,7 @@ def commands() -> str:
 
 def _options(command: Any) -> list[tuple[str, str]]:
     return [
-        (_spelled(parameter), getattr(parameter, "help", "") or "")
+        (_format_option(parameter), getattr(parameter, "help", "") or "")
         for parameter in command.params
         if parameter.name != "help"
     ]
@@ -163,7 +169,7 @@ def _walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
         yield path, command
 
 
-def _spelled(option: Any) -> str:
+def _format_option(option: Any) -> str:
     if option.param_type_name == "argument":
         return f"`{(option.metavar or option.name).upper()}`"
     return ", ".join(f"`{flag}`" for flag in option.opts)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from generators import notices
 from generators.prose import NOTE, linked, table
-from generators.solidity import CustomError, Parameter, errors_in
+from generators.solidity import CustomError, Parameter, parse_errors
 from hourglass.chain.contract_errors import reason_of
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
@@ -29,7 +29,7 @@ class Section:
     """A section of the page, listing the errors declared in a group of Solidity files."""
 
     title: str
-    words: str
+    introduction: str
     sources: tuple[str, ...]
     notices: Mapping[str, str] = field(default_factory=dict)
     """Descriptions of errors that have no `@notice` in the source, by error name."""
@@ -40,7 +40,7 @@ class Section:
         Raises LookupError if an error has no description.
         """
         seen: set[str] = set()
-        for error in (declared for source in self.sources for declared in errors_in(SOURCES / source)):
+        for error in (declared for source in self.sources for declared in parse_errors(SOURCES / source)):
             if error.signature in seen:
                 continue
             seen.add(error.signature)
@@ -176,7 +176,7 @@ def page() -> str:
     files_by_rule = python_rules()
     lines = [NOTE + "# Custom errors of the contracts\n", INTRODUCTION]
     for section in SECTIONS:
-        lines += [f"## {section.title}\n", section.words + "\n"]
+        lines += [f"## {section.title}\n", section.introduction + "\n"]
         for group, errors in groupby(section.errors(), lambda error: error.group):
             if group:
                 lines.append(f"### {group}\n")
@@ -234,7 +234,11 @@ def _meaning(error: CustomError) -> str:
     return " ".join(
         [
             error.notice,
-            *(f"`{parameter.name}`: {parameter.words}" for parameter in error.parameters if parameter.words),
+            *(
+                f"`{parameter.name}`: {parameter.description}"
+                for parameter in error.parameters
+                if parameter.description
+            ),
         ]
     )
 

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from generators.prose import NOTE, table
-from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.cli.config.schema import attribute_docstrings, one_line
 from messages import fields
 from messages.fields import MSGPACK_UINT, UINT32, Shape
-from messages.wire import TABLES
+from messages.wire import MESSAGE_CODECS
 
 COMPOSITE: Mapping[str, Shape] = {
     "operator set": fields.OPERATOR_SET,
@@ -30,8 +30,8 @@ and the signed digests, and [asyncapi.yaml](asyncapi.yaml) for a machine-readabl
 def page() -> str:
     """Return the contents of docs/reference/messages.md."""
     lines = [NOTE + "# Messages\n", INTRODUCTION]
-    for kind, (message_class, shapes) in TABLES.items():
-        descriptions = attribute_words(message_class)
+    for kind, (message_class, shapes) in MESSAGE_CODECS.items():
+        descriptions = attribute_docstrings(message_class)
         rows = [(f"`{name}`", _type(shape), descriptions.get(name, "")) for name, shape in shapes.items()]
         lines += [
             f"## `{kind}`\n",
@@ -50,16 +50,16 @@ def page() -> str:
 
 def _type(shape: Shape) -> str:
     name = NAMES.get(id(shape))
-    return f"*{name}*" if name else _in_words(shape.schema)
+    return f"*{name}*" if name else _describe_schema(shape.schema)
 
 
-def _in_words(schema: Shape | Mapping[str, Any]) -> str:
+def _describe_schema(schema: Shape | Mapping[str, Any]) -> str:
     """Describe a schema in English. Raises ValueError for an unsupported schema."""
     match schema:
         case Shape():
             return _type(schema)
         case {"oneOf": parts}:
-            return " or ".join(map(_in_words, parts))
+            return " or ".join(map(_describe_schema, parts))
         case {"type": "null"}:
             return "nil"
         case {"type": "integer", "maximum": maximum}:
@@ -80,4 +80,4 @@ def _items(shape: Shape) -> Iterator[str]:
 
 
 def _item(part: Mapping[str, Any]) -> str:
-    return f"{part['title'].replace('_', ' ')} ({_in_words(part['allOf'][0])})"
+    return f"{part['title'].replace('_', ' ')} ({_describe_schema(part['allOf'][0])})"

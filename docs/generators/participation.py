@@ -3,10 +3,10 @@
 from inspect import cleandoc
 
 from generators.prose import NOTE, table
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.cli.config.schema import one_line
 from hourglass.records.scores import Tier
-from hourglass.records.standings import Standing
+from hourglass.records.standings import ParticipationOutcome
 
 INTRODUCTION = (
     'This page lists the participation outcomes ("standings") and SLA tiers that `hourglass operator score` '
@@ -21,7 +21,7 @@ def page() -> str:
         ("standing", "counts", "meaning"),
         (
             (f"`{standing.value}`", "yes" if standing.counts else "no", standing.meaning)
-            for standing in Standing
+            for standing in ParticipationOutcome
         ),
     )
     summary, _, terms = cleandoc(Tier.__doc__ or "").partition("\n\n")
@@ -45,4 +45,4 @@ def page() -> str:
 
 
 def _percent(bps: int) -> str:
-    return f"{bps * 100 / FULL:g} %"
+    return f"{bps * 100 / FULL_BASIS_POINTS:g} %"

@@ -8,7 +8,7 @@ from typing import TypeVar
 from agent import duty
 from aggregator import session_driver as driver
 from generators.prose import NOTE, table
-from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.cli.config.schema import attribute_docstrings, one_line
 from hourglass.testing.fakes.chain import calls as memory_performance
 from hourglass.testing.fakes.chain.after_deadline import AfterDeadline
 from hourglass.workflow import definition, execution, series, tick_clock, validation
@@ -39,10 +39,10 @@ LIMITS: tuple[tuple[ModuleType, str, str], ...] = (
     (definition, "MAX_OBSERVATION_BYTES", "Observation or tick value, in bytes"),
     (wire, "MAX_MESSAGE_BYTES", "Message on the message bus, in bytes"),
     (fields, "MAX_OPERATORS", "Operators per operator set"),
-    (duty, "MAX_ROUNDS_ANSWERED", "Recent rounds for which an agent resends its attestations"),
+    (duty, "MAX_RESENT_ROUNDS", "Recent rounds for which an agent resends its attestations"),
     (
         driver,
-        "MAX_WAITING_BYTES",
+        "MAX_INBOX_BYTES_PER_OPERATOR",
         "Queued responses per operator and aggregator session, in bytes",
     ),
 )
@@ -153,11 +153,16 @@ def _state_diagram(steps: Mapping[S, frozenset[S]], first: S) -> list[str]:
 
 
 def _enum_rows(enum: type[IntEnum]) -> Iterator[tuple[object, ...]]:
-    descriptions = attribute_words(enum)
+    descriptions = attribute_docstrings(enum)
     for member in enum:
         yield member.value, member.name, descriptions[member.name]
 
 
 def _limit_rows() -> Iterator[tuple[str, ...]]:
     for module, name, description in LIMITS:
-        yield description, f"{getattr(module, name):,}", attribute_words(module).get(name, ""), f"`{name}`"
+        yield (
+            description,
+            f"{getattr(module, name):,}",
+            attribute_docstrings(module).get(name, ""),
+            f"`{name}`",
+        )

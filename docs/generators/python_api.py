@@ -12,7 +12,7 @@ import hourglass
 from generators.docstrings import parse_docstring, render_function, render_signature
 from generators.prose import NOTE, table
 from hourglass import client
-from hourglass.cli.config.schema import attribute_words
+from hourglass.cli.config.schema import attribute_docstrings
 from hourglass.testing import handlers, network, story
 from hourglass.workflow.starting_event import StartingEvent
 
@@ -149,7 +149,7 @@ def _attributes(owner: type) -> dict[str, str]:
     """Return the descriptions of a class's public attributes. Dataclass fields with `repr=False` are internal."""
     descriptions: dict[str, str] = {}
     for base in reversed(_project_classes(owner)):
-        descriptions |= attribute_words(base) | parse_docstring(base).entries("Attributes")
+        descriptions |= attribute_docstrings(base) | parse_docstring(base).entries("Attributes")
     if not is_dataclass(owner):
         return {name: text for name, text in descriptions.items() if not name.startswith("_")}
     ordered = sorted(fields(owner), key=lambda field: field.kw_only is True)

@@ -16,8 +16,8 @@ from messages.node_permissions import agent_access, aggregator_access
 from messages.subjects import agent_consumer, aggregator_consumer
 
 FILES = ("nats.conf", "links.conf", "users.conf")
-THERE = Path("/etc/nats")
-SETS = (OperatorSetId(Address(b"\x11" * 20), 1),)
+INSTALL_DIR = Path("/etc/nats")
+OPERATOR_SETS = (OperatorSetId(Address(b"\x11" * 20), 1),)
 ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b"\x99" * 20)
 KEYS = {
     agent_consumer(ALICE): "UBBOU2KO26TC7P6TX52QXVQAB4UAPSSRLYO72ML7OBVK4MSBW5CUPPA4",
@@ -38,11 +38,11 @@ def pages() -> dict[str, Callable[[], str]]:
 
 
 def _page(kind: str, name: str) -> str:
-    return _written()[f"{kind}/{name}"]
+    return _generate_all_files()[f"{kind}/{name}"]
 
 
 @cache
-def _written() -> dict[str, str]:
+def _generate_all_files() -> dict[str, str]:
     single_server = Topology((Server(("nats.example.org",), monitor_port=MONITOR_PORT),))
     cluster = Topology(
         tuple(
@@ -55,29 +55,31 @@ def _written() -> dict[str, str]:
                 (agent_consumer(BOB),),
             ),
         ),
-        servers_in=THERE,
+        servers_in=INSTALL_DIR,
     )
     return (
-        _files("server", single_server, "")
-        | _files("cluster", cluster, "servers/nats-1")
-        | _files("leaf", cluster, "servers/site")
+        _generate_server_files("server", single_server, "")
+        | _generate_server_files("cluster", cluster, "servers/nats-1")
+        | _generate_server_files("leaf", cluster, "servers/site")
     )
 
 
-def _files(kind: str, topology: Topology, server: str) -> dict[str, str]:
+def _generate_server_files(kind: str, topology: Topology, server: str) -> dict[str, str]:
     with TemporaryDirectory() as name:
         folder = Path(name).resolve()
         (folder / NODES).write_text(yaml.safe_dump(KEYS), "utf-8")
         write_bus(folder, _members(), topology, datetime.now(UTC))
         return {
-            f"{kind}/{file}": (folder / server / file).read_text("utf-8").replace(str(folder), str(THERE))
+            f"{kind}/{file}": (folder / server / file)
+            .read_text("utf-8")
+            .replace(str(folder), str(INSTALL_DIR))
             for file in FILES
         }
 
 
 def _members() -> tuple[BusMember, ...]:
     plans: dict[str, Access] = {
-        agent_consumer(operator): agent_access(operator, SETS) for operator in (ALICE, BOB)
+        agent_consumer(operator): agent_access(operator, OPERATOR_SETS) for operator in (ALICE, BOB)
     }
-    plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, SETS)
+    plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, OPERATOR_SETS)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

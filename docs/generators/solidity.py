@@ -14,7 +14,7 @@ from eth_hash.auto import keccak
 
 ELEMENTARY = re.compile(r"address|bool|bytes|string|u?int(8|16|32|64|80|96|128|160|256)|bytes(4|32)")
 ENUMS = ("CurveType", "ExecutionStatus", "PhaseStatus", "PhaseType", "Stage", "TaskStatus")
-OWN_TYPES = dict.fromkeys(ENUMS, "uint8") | {"OperatorSet": "(address,uint32)"}
+CUSTOM_ABI_TYPES = dict.fromkeys(ENUMS, "uint8") | {"OperatorSet": "(address,uint32)"}
 """ABI types of the project's enums and structs that appear as error parameters."""
 ERROR = re.compile(r"error (?P<name>\w+)\((?P<parameters>[^()]*)\);")
 TAG = re.compile(r"@(\w+)\s*(.*)")
@@ -26,12 +26,12 @@ class Parameter:
 
     type: str
     name: str
-    words: str = ""
+    description: str = ""
 
     @property
     def abi_type(self) -> str:
         """The parameter's type as written in the ABI signature."""
-        return OWN_TYPES.get(self.type, self.type)
+        return CUSTOM_ABI_TYPES.get(self.type, self.type)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,14 +63,14 @@ class CustomError:
 
 
 @dataclass(slots=True)
-class _Reader:
+class _ParserState:
     """Parser state: the current section comment and the NatSpec tags read since the last declaration."""
 
     group: str = ""
     tags: dict[str, str] = field(default_factory=dict)
     last_tag: str = ""
 
-    def natspec(self, line: str) -> None:
+    def add_natspec_line(self, line: str) -> None:
         tag = TAG.match(line)
         if tag is None:
             # An untagged line continues the previous tag. If there is no previous tag, the line starts a `@notice`.
@@ -83,24 +83,24 @@ class _Reader:
             self.last_tag = f"param {name}"
         self.tags[self.last_tag] = words.strip()
 
-    def forget(self) -> None:
+    def clear_tags(self) -> None:
         self.tags, self.last_tag = {}, ""
 
 
-def errors_in(path: Path) -> tuple[CustomError, ...]:
+def parse_errors(path: Path) -> tuple[CustomError, ...]:
     """Return the errors that a source file declares, in order. Raises `SyntaxError` for an unsupported declaration."""
-    return tuple(_errors(path.read_text("utf-8"), str(path)))
+    return tuple(_parse_source(path.read_text("utf-8"), str(path)))
 
 
-def _errors(source: str, location: str) -> Iterator[CustomError]:
-    reader = _Reader()
+def _parse_source(source: str, location: str) -> Iterator[CustomError]:
+    reader = _ParserState()
     for number, raw in enumerate(source.splitlines(), 1):
         line = raw.strip()
         if line.startswith("///"):
-            reader.natspec(line.removeprefix("///").strip())
+            reader.add_natspec_line(line.removeprefix("///").strip())
         elif line.startswith("//"):
             reader.group = line.removeprefix("//").strip(" ─")
-            reader.forget()
+            reader.clear_tags()
         elif line.startswith("error "):
             matched = ERROR.fullmatch(line)
             if matched is None:
@@ -109,22 +109,22 @@ def _errors(source: str, location: str) -> Iterator[CustomError]:
                 )
             yield CustomError(
                 matched["name"],
-                tuple(_parameters(matched["parameters"], reader.tags, f"{location}:{number}")),
+                tuple(_parse_parameters(matched["parameters"], reader.tags, f"{location}:{number}")),
                 reader.group,
                 reader.tags.get("notice", ""),
             )
-            reader.forget()
+            reader.clear_tags()
         else:
             if line.startswith(("interface ", "library ", "contract ", "abstract ")):
                 reader.group = ""
-            reader.forget()
+            reader.clear_tags()
 
 
-def _parameters(text: str, tags: dict[str, str], location: str) -> Iterator[Parameter]:
+def _parse_parameters(text: str, tags: dict[str, str], location: str) -> Iterator[Parameter]:
     for parameter in filter(None, (part.strip() for part in text.split(","))):
         kind, _, name = parameter.partition(" ")
         kind = kind.rpartition(".")[2]
-        if not name.isidentifier() or not (ELEMENTARY.fullmatch(kind) or kind in OWN_TYPES):
+        if not name.isidentifier() or not (ELEMENTARY.fullmatch(kind) or kind in CUSTOM_ABI_TYPES):
             raise SyntaxError(
                 f"{location}: expected a parameter with a known type and a name, got {parameter!r}"
             )

@@ -10,22 +10,22 @@ from pydantic_core import core_schema
 
 from agent.node import AgentStatus
 from aggregator.status_types import AggregatorStatus
-from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.cli.config.schema import attribute_docstrings, one_line
 
-ANSWERS: dict[str, Any] = {"agent": AgentStatus, "aggregator": AggregatorStatus}
+RESPONSE_TYPES: dict[str, Any] = {"agent": AgentStatus, "aggregator": AggregatorStatus}
 
 
 def schema(node: str) -> Callable[[], str]:
     """Return a function that generates docs/reference/schemas/NODE-status.json."""
 
     def write() -> str:
-        found = TypeAdapter(ANSWERS[node]).json_schema(schema_generator=_Described)
-        return json.dumps({"$schema": _Described.schema_dialect, **found}, indent=2) + "\n"
+        found = TypeAdapter(RESPONSE_TYPES[node]).json_schema(schema_generator=_DocstringSchemaGenerator)
+        return json.dumps({"$schema": _DocstringSchemaGenerator.schema_dialect, **found}, indent=2) + "\n"
 
     return write
 
 
-class _Described(GenerateJsonSchema):
+class _DocstringSchemaGenerator(GenerateJsonSchema):
     """A schema generator that uses docstrings as descriptions and omits redundant titles."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
@@ -35,6 +35,6 @@ class _Described(GenerateJsonSchema):
         json_schema, response_type = super().typed_dict_schema(schema), schema["cls"]
         json_schema.pop("title", None)
         json_schema["description"] = one_line(response_type.__doc__)
-        for name, words in attribute_words(response_type).items():
+        for name, words in attribute_docstrings(response_type).items():
             json_schema["properties"][name]["description"] = words
         return json_schema

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 import hourglass
 from generators.docstrings import render_function
 from generators.prose import NOTE, table
-from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.cli.config.schema import attribute_docstrings, one_line
 from hourglass.workflow import trigger_conditions, trigger_encoding, trigger_rules, triggers
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.trigger_conditions import Comparison, Condition, TriggerConditionType
-from hourglass.workflow.trigger_description import COMPARED, describe
-from hourglass.workflow.trigger_encoding import CHILDREN, ENVELOPE, LEAVES
+from hourglass.workflow.trigger_description import COMPARISON_PHRASES, describe
+from hourglass.workflow.trigger_encoding import CHILDREN_ABI, ENVELOPE_ABI, LEAVES
 
 EXAMPLES = (
     "always()",
@@ -40,8 +40,8 @@ EXAMPLES = (
 ENCODING_EXAMPLE = "price_above(5_000)"
 ALICE, BOB, TOKEN = Address(b"\xa1" * 20), Address(b"\xb0" * 20), Address(b"\x70" * 20)
 COMPOSITE_PARAMS = {
-    TriggerConditionType.ALL: f"({', '.join(CHILDREN)})",
-    TriggerConditionType.ANY: f"({', '.join(CHILDREN)})",
+    TriggerConditionType.ALL: f"({', '.join(CHILDREN_ABI)})",
+    TriggerConditionType.ANY: f"({', '.join(CHILDREN_ABI)})",
     TriggerConditionType.NOT: "the child's encoding, without further wrapping",
 }
 COMPOSITE_CLASSES = {
@@ -118,7 +118,7 @@ def page() -> str:
     ]
     lines += table(
         ("Value", "Name", "Holds when the result"),
-        ((member.value, member.name, COMPARED[member]) for member in Comparison),
+        ((member.value, member.name, COMPARISON_PHRASES[member]) for member in Comparison),
     )
     lines += [
         COMPARED_RESULTS,
@@ -203,7 +203,7 @@ def constructor_name(example: str) -> str:
 
 def _limit_rows() -> Iterator[tuple[object, ...]]:
     yield "Encoded size, in bytes", f"{trigger_encoding.MAX_CONDITION_BYTES:,}", ""
-    notes = attribute_words(trigger_encoding) | attribute_words(trigger_conditions)
+    notes = attribute_docstrings(trigger_encoding) | attribute_docstrings(trigger_conditions)
     for label, name in (
         ("Nesting depth", "MAX_DEPTH"),
         ("Total number of conditions", "MAX_CONDITIONS"),
@@ -218,4 +218,4 @@ def _limit_rows() -> Iterator[tuple[object, ...]]:
     yield "Price threshold or expected value", "2²⁵⁵ − 1", notes["MAX_VALUE"]
 
 
-assert len(ENVELOPE) == 2, "INTRODUCTION describes an envelope of two fields"
+assert len(ENVELOPE_ABI) == 2, "INTRODUCTION describes an envelope of two fields"

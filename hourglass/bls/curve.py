@@ -193,11 +193,11 @@ def compressed(point: G1Point) -> bytes:
 
 SQUARE_ROOT_EXPONENT = (FIELD_MODULUS + 1) // 4
 """Because p ≡ 3 mod 4, raising a square to this power gives its square root."""
-MAX_POINTS = 256
+HASH_CACHE_SIZE = 256
 """Size of the `hash_to_g1` cache. A search for invalid signatures hashes one digest many times, at 0.3 ms each."""
 
 
-@lru_cache(MAX_POINTS)
+@lru_cache(HASH_CACHE_SIZE)
 def hash_to_g1(digest: bytes) -> G1Point:
     """Map a 32-byte digest to G1 by try-and-increment, matching EigenLayer's `BN254.hashToG1`.
 
@@ -205,23 +205,23 @@ def hash_to_g1(digest: bytes) -> G1Point:
     average (the maximum over 20,000 digests was 13). Hourglass also has an RFC 9380 hash-to-curve for other messages;
     signatures that use it do not verify on-chain.
     """
-    x, square_root = int.from_bytes(digest, "big") % FIELD_MODULUS, _square_root()
+    x, square_root = int.from_bytes(digest, "big") % FIELD_MODULUS, _select_square_root()
     while (y := square_root((x * x * x + CURVE_B) % FIELD_MODULUS)) is None:
         x = (x + 1) % FIELD_MODULUS
     return G1Point(x, y)
 
 
-def plain_square_root(number: int) -> int | None:
+def python_square_root(number: int) -> int | None:
     """Return a square root in the base field, or None if there is none. This is the pure-Python version."""
     root = pow(number, SQUARE_ROOT_EXPONENT, FIELD_MODULUS)
     return root if root * root % FIELD_MODULUS == number else None
 
 
 @cache
-def _square_root() -> Callable[[int], int | None]:
+def _select_square_root() -> Callable[[int], int | None]:
     """Return mcl's square root function if available (four times faster), otherwise the pure-Python version."""
     try:
         from hourglass.bls.mcl_library import square_root
     except ImportError:
-        return plain_square_root
+        return python_square_root
     return square_root

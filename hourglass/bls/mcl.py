@@ -23,7 +23,7 @@ from hourglass.bls.mcl_library import FP_BYTES, LIBRARY
 G1_STRUCT = 3 * FP_BYTES
 G2_STRUCT = 6 * FP_BYTES
 GT_STRUCT = 12 * FP_BYTES
-MAX_STRUCTS = 8_192
+STRUCT_CACHE_SIZE = 8_192
 """Number of points cached in mcl's struct format: enough for several maximum-size operator sets, about 3 MB."""
 
 Buffer = ctypes.Array[ctypes.c_char]
@@ -41,8 +41,8 @@ class MclBackend:
         self._library.mclBnFp_setInt(field_one, 1)
         self._one = field_one.raw
         # Cache conversions: keys recur often, and so do signatures during a search for invalid ones.
-        self._struct_g1 = lru_cache(MAX_STRUCTS)(self._make_g1)
-        self._struct_g2 = lru_cache(MAX_STRUCTS)(self._make_g2)
+        self._struct_g1 = lru_cache(STRUCT_CACHE_SIZE)(self._make_g1)
+        self._struct_g2 = lru_cache(STRUCT_CACHE_SIZE)(self._make_g2)
         self._self_test()
 
     def _self_test(self) -> None:

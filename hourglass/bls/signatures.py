@@ -195,7 +195,7 @@ class _Batch:
     entries: Sequence[Entry]
     coefficients: Sequence[int] | None
 
-    def holds(self, indices: Sequence[int]) -> bool:
+    def verifies(self, indices: Sequence[int]) -> bool:
         keys = [self.entries[index][0] for index in indices]
         signatures = [self.entries[index][1] for index in indices]
         if len(indices) == 1:
@@ -208,8 +208,8 @@ class _Batch:
             signature = self.backend.g1_combine(signatures, scalars)
         return equation_holds(key, self.digest, signature, self.backend)
 
-    def invalid(self, indices: Sequence[int]) -> list[int]:
-        if not indices or self.holds(indices):
+    def find_invalid(self, indices: Sequence[int]) -> list[int]:
+        if not indices or self.verifies(indices):
             return []
         return self._invalid_among_failing(indices)
 
@@ -218,9 +218,9 @@ class _Batch:
             return list(indices)
         middle = len(indices) // 2
         left, right = indices[:middle], indices[middle:]
-        found = self.invalid(left)
+        found = self.find_invalid(left)
         # If the left half verifies, the right half must contain an invalid signature, so skip its aggregate check.
-        return found + (self.invalid(right) if found else self._invalid_among_failing(right))
+        return found + (self.find_invalid(right) if found else self._invalid_among_failing(right))
 
 
 def find_invalid(
@@ -239,8 +239,8 @@ def find_invalid(
     """
     all_indices = range(len(entries))
     plain = _Batch(backend, digest, entries, None)
-    bad = set(plain.invalid(all_indices))
+    bad = set(plain.find_invalid(all_indices))
     rest = [index for index in all_indices if index not in bad]
     coefficients = [1 + int.from_bytes(entropy(COEFFICIENT_BYTES), "big") for _ in all_indices]
-    bad.update(_Batch(backend, digest, entries, coefficients).invalid(rest))
+    bad.update(_Batch(backend, digest, entries, coefficients).find_invalid(rest))
     return tuple(sorted(bad))

@@ -23,50 +23,55 @@ from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
 from hourglass.bus.config import BusConfig
-from hourglass.bus.full_server import FullServer
+from hourglass.bus.full_server import FullServerDetector
 from hourglass.bus.nats_client import (
-    PASSING,
     TRACEPARENT,
+    TRANSIENT_REASONS,
     Error,
     NatsDelivery,
     close_client,
     describe,
-    failure,
     inbox_prefix,
-    mask,
     open_client,
     reason_of,
+    strip_credentials,
+    to_bus_error,
 )
-from hourglass.bus.nats_connection import FIRST_PATIENCE_S, RETRY_S, SILENCE_S, NatsConnection
-from hourglass.bus.nats_consumer import DurableConsumer, Pulls
+from hourglass.bus.nats_connection import (
+    HEARTBEAT_TIMEOUT_S,
+    INITIAL_ATTEMPT_TIMEOUT_S,
+    RETRY_S,
+    NatsConnection,
+)
+from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.node_health import NodeHealth
 from hourglass.bus.permissions import (
     INBOX,
     Access,
-    consumer_of,
-    drop_reader,
-    is_of,
-    list_consumers,
-    look_at_consumer,
-    make_reader,
-    reader_of,
+    consumer_info_subject,
+    consumer_name,
+    consumer_names_subject,
+    is_consumer_name_for,
+    reader_create_subject,
+    reader_delete_subject,
+    reader_name,
 )
-from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, Subjects
-from hourglass.bus.server_errors import Refusals
-from hourglass.bus.shown_certificate import certificate_end
-from hourglass.bus.stream_repair import keep_repaired
+from hourglass.bus.port import ConsumerState, MetadataProvider, StoredMessage, StreamSpec, SubjectFilter
+from hourglass.bus.server_errors import RejectionTracker
+from hourglass.bus.shown_certificate import earliest_certificate_expiry
+from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 TRACEPARENT_BYTES = 128
 """Space reserved in a message for the `traceparent` header, including a margin."""
-READ_S = 5.0
+READ_TIMEOUT_S = 5.0
 """How long a reader waits for messages that may have expired."""
-READER_S = 30.0
+READER_IDLE_TIMEOUT_S = 30.0
 """How long the server keeps an idle ephemeral consumer."""
-PROBE_S = 3.0
-DOUBTFUL_TRY = 3
+PROBE_TIMEOUT_S = 3.0
+PROBE_ON_ATTEMPT = 3
 """The publish attempt, after about four seconds, on which the node probes whether the server is full."""
 
 
@@ -75,13 +80,13 @@ class NatsBus(NatsConnection):
     """A node's bus connection. Open it with `connect`."""
 
     health: NodeHealth = field(init=False)
-    full: FullServer = field(init=False)
-    listening: dict[str, DurableConsumer] = field(default_factory=dict)
+    full: FullServerDetector = field(init=False)
+    active_consumers: dict[str, DurableConsumer] = field(default_factory=dict)
     """The node's active durable consumers, by name."""
 
     def __post_init__(self) -> None:
-        self.full = FullServer(self)
-        self.health = NodeHealth(self, self.full, self.listening)
+        self.full = FullServerDetector(self)
+        self.health = NodeHealth(self, self.full, self.active_consumers)
 
     @classmethod
     @asynccontextmanager
@@ -91,10 +96,10 @@ class NatsBus(NatsConnection):
         Raises BusError with BUS_UNREACHABLE if no server responds in time. Raises immediately with BUS_DENIED if the
         server rejects this node, or with BUS_UNTRUSTED if the server fails TLS verification.
         """
-        refusals = Refusals()
+        refusals = RejectionTracker()
         client = await open_client(config, refusals)
         streams = NatsStreams(refusals, config.replicas)
-        bus = cls(config, refusals, client, client.jetstream(timeout=SILENCE_S), streams)
+        bus = cls(config, refusals, client, client.jetstream(timeout=HEARTBEAT_TIMEOUT_S), streams)
         try:
             yield bus
         finally:
@@ -117,17 +122,19 @@ class NatsBus(NatsConnection):
                 Reason.OVERSIZED,
                 f"The message on {subject} has {len(data)} bytes, which exceeds the server's payload limit.",
             )
-        headers = {TRACEPARENT: traceparent} if traceparent is not None and self._has_room(data) else None
+        headers = (
+            {TRACEPARENT: traceparent} if traceparent is not None and self._fits_with_header(data) else None
+        )
         started_at = asyncio.get_running_loop().time()
-        if self.publisher is not None and self.client.takes_at_once(data):
+        if self.publisher is not None and self.client.can_publish_immediately(data):
             # Fast path: the first attempt nearly always succeeds, so skip the retry timers.
             with suppress(*Error):
-                first_s = min(FIRST_PATIENCE_S, self.config.publish_timeout_s)
+                first_s = min(INITIAL_ATTEMPT_TIMEOUT_S, self.config.publish_timeout_s)
                 await self.publisher.publish(subject, data, headers, first_s)
                 return
         await self._publish_with_retries(subject, data, headers, started_at)
 
-    def _has_room(self, data: bytes) -> bool:
+    def _fits_with_header(self, data: bytes) -> bool:
         """Return True if the message still fits the size limit with a `traceparent` header, which counts towards it."""
         limits = (spec.max_message_bytes for spec in self.streams.wanted.values())
         return len(data) + TRACEPARENT_BYTES <= min([self.client.max_payload, *limits])
@@ -135,49 +142,51 @@ class NatsBus(NatsConnection):
     async def _publish_with_retries(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, started_at: float
     ) -> None:
-        attempt_numbers, stored = itertools.count(1), self._stored
+        attempt_numbers, stored = itertools.count(1), self._stored_count
 
         async def attempt() -> None:
             if (
-                next(attempt_numbers) == DOUBTFUL_TRY
-                and self._stored == stored
-                and await self._discards(subject, data)
+                next(attempt_numbers) == PROBE_ON_ATTEMPT
+                and self._stored_count == stored
+                and await self._server_discards(subject, data)
             ):
-                self.full.noticed(unconfirmed, subject, data)
+                self.full.record_failure(unconfirmed, subject, data)
             try:
                 await self._publish(subject, data, headers, self.config.publish_timeout_s)
             except Error as error:
                 if reason_of(error) is Reason.BUS_FULL:
-                    self.full.noticed(describe(error), subject, data)
+                    self.full.record_failure(describe(error), subject, data)
                 raise
 
-        unconfirmed = f"{mask(self.config.url)} accepts messages, but neither stores nor rejects them."
+        unconfirmed = (
+            f"{strip_credentials(self.config.url)} accepts messages, but neither stores nor rejects them."
+        )
         try:
             await self.retry(attempt, started_at)
         except BusError as error:
             # A server that is merely slow would have acknowledged other messages.
-            is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored == stored
-            if is_silent and await self._discards(subject, data):
-                raise self.full.noticed(unconfirmed, subject, data) from error
+            is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored_count == stored
+            if is_silent and await self._server_discards(subject, data):
+                raise self.full.record_failure(unconfirmed, subject, data) from error
             raise
 
     @property
-    def _stored(self) -> int:
+    def _stored_count(self) -> int:
         return 0 if self.publisher is None else self.publisher.stored
 
-    async def _discards(self, subject: str, data: bytes) -> bool:
+    async def _server_discards(self, subject: str, data: bytes) -> bool:
         """Return True if the server provably drops this message, as it does after a failed disk write.
 
         A missing acknowledgement alone proves nothing: the server may be slow, partitioned or without a leader.
         """
         name = self.streams.name_for(subject)
         try:
-            async with asyncio.timeout(PROBE_S):
-                stream = None if name is None else await self.stream_seen(name)
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                stream = None if name is None else await self.fetch_stream_info(name)
                 # A replicated stream replies out of order, and a full server hands such a stream over to its peers.
                 if stream is None or stream["config"]["num_replicas"] > 1 or self.publisher is None:
                     return False
-                return await self.publisher.is_discarded(subject, data, PROBE_S)
+                return await self.publisher.is_discarded(subject, data, PROBE_TIMEOUT_S)
         except Error:
             return False
 
@@ -187,36 +196,38 @@ class NatsBus(NatsConnection):
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes = dict,
-        only: Subjects = lambda _: (),
+        notes: MetadataProvider = dict,
+        only: SubjectFilter = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[NatsDelivery]]:
         """Yield the deliveries of a durable pull consumer. On exit the subscription ends, but the consumer remains."""
-        name = consumer_of(durable, inbox_prefix(self.config))
-        consumer = self.listening[name] = DurableConsumer(self, stream, durable, subjects, name, notes, only)
+        name = consumer_name(durable, inbox_prefix(self.config))
+        consumer = self.active_consumers[name] = DurableConsumer(
+            self, stream, durable, subjects, name, notes, only
+        )
         spec = self.streams.wanted.get(stream)
         in_memory = spec is not None and spec.in_memory
-        repair = asyncio.create_task(keep_repaired(consumer), name="stream repair") if in_memory else None
+        repair = asyncio.create_task(run_stream_repair(consumer), name="stream repair") if in_memory else None
         try:
             yield consumer.deliveries()
         finally:
-            self.listening.pop(name, None)
+            self.active_consumers.pop(name, None)
             if repair is not None:
                 repair.cancel()
                 await asyncio.wait((repair,))
             await consumer.close()
 
-    async def listeners(
-        self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
+    async def count_listeners(
+        self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
         """Return the number of connections that have an open pull request on this consumer."""
         # Creating an existing consumer returns its state. Nodes lack the permission for a plain state request.
-        name = consumer_of(durable, inbox_prefix(self.config))
+        name = consumer_name(durable, inbox_prefix(self.config))
         found = await self.retry(DurableConsumer(self, stream, durable, subjects, name, notes).add)
         return found.num_waiting or 0
 
-    async def certified_until(self) -> float | None:
+    async def certificate_expiry(self) -> float | None:
         """Return the earliest expiry time of the bus servers' TLS certificates, or None without TLS."""
-        return await certificate_end(self.config)
+        return await earliest_certificate_expiry(self.config)
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
         """Yield the messages currently in the stream, oldest first, using an ephemeral consumer.
@@ -230,8 +241,8 @@ class NatsBus(NatsConnection):
                 consumer = await self.retry(partial(self._make_reader, stream, subjects, last + 1))
                 if consumer is None:
                     return
-                pulls = await Pulls.open(self.client, stream, consumer.name)
-                async with aclosing(_all_of(pulls, consumer.num_pending or 0)) as messages:
+                pulls = await PullSubscription.open(self.client, stream, consumer.name)
+                async with aclosing(_read_messages(pulls, consumer.num_pending or 0)) as messages:
                     async for message, metadata in messages:
                         last = metadata.sequence.stream
                         yield StoredMessage(message.subject, message.data, metadata.timestamp.timestamp())
@@ -239,17 +250,17 @@ class NatsBus(NatsConnection):
                 return
             except Error as error:
                 if (
-                    reason_of(error) not in PASSING
+                    reason_of(error) not in TRANSIENT_REASONS
                     or clock() - last_received_at > self.config.publish_timeout_s
                 ):
-                    raise failure(self.config, error) from error
+                    raise to_bus_error(self.config, error) from error
                 await asyncio.sleep(RETRY_S)
 
     async def _make_reader(self, stream: str, subjects: tuple[str, ...], first: int) -> ConsumerInfo | None:
         """Create an ephemeral consumer that starts at sequence `first`. Return None if the stream does not exist."""
         inbox = inbox_prefix(self.config)
         # Nodes without a key share one inbox prefix, so let the server choose a unique consumer name.
-        reader = None if inbox == INBOX else reader_of(inbox)
+        reader = None if inbox == INBOX else reader_name(inbox)
         config = ConsumerConfig(
             name=reader,
             deliver_policy=DeliverPolicy.BY_START_SEQUENCE,
@@ -257,26 +268,28 @@ class NatsBus(NatsConnection):
             ack_policy=AckPolicy.NONE,
             filter_subjects=list(subjects),
             mem_storage=True,
-            inactive_threshold=READER_S,
+            inactive_threshold=READER_IDLE_TIMEOUT_S,
         )
         if reader is not None:
             # A reader left over from an earlier read would continue at its old position.
             with suppress(nats.js.errors.NotFoundError):
-                async with self.refusals.raised(drop_reader(stream, reader)):
+                async with self.refusals.raise_on_rejection(reader_delete_subject(stream, reader)):
                     await self.jetstream.delete_consumer(stream, reader)
         try:
-            async with self.refusals.raised(make_reader(stream, reader)):
+            async with self.refusals.raise_on_rejection(reader_create_subject(stream, reader)):
                 return await self.jetstream.add_consumer(stream, config)
         except nats.js.errors.NotFoundError:
             return None
 
-    async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
         """Return a node's consumer state, or None. If key rotation left several, use the most recently active."""
 
         async def fetch_state() -> ConsumerState | None:
             try:
-                names = [name async for name in self._consumers(stream) if is_of(name, durable)]
-                found = [await self._seen(stream, name) for name in names]
+                names = [
+                    name async for name in self._consumers(stream) if is_consumer_name_for(name, durable)
+                ]
+                found = [await self._consumer_state(stream, name) for name in names]
             except nats.js.errors.NotFoundError:
                 return None
             return max(found, key=lambda state: state.last or state.since, default=None)
@@ -285,9 +298,9 @@ class NatsBus(NatsConnection):
 
     async def _consumers(self, stream: str) -> AsyncIterator[str]:
         """Yield the names of the stream's consumers, following the server's pagination."""
-        subject, count = list_consumers(stream), 0
+        subject, count = consumer_names_subject(stream), 0
         while True:
-            reply = await self.ask(subject, json.dumps({"offset": count}).encode())
+            reply = await self.api_request(subject, json.dumps({"offset": count}).encode())
             names = reply.get("consumers") or ()
             for name in names:
                 yield name
@@ -295,8 +308,8 @@ class NatsBus(NatsConnection):
                 return
             count += len(names)
 
-    async def _seen(self, stream: str, name: str) -> ConsumerState:
-        async with self.refusals.raised(look_at_consumer(stream, name)):
+    async def _consumer_state(self, stream: str, name: str) -> ConsumerState:
+        async with self.refusals.raise_on_rejection(consumer_info_subject(stream, name)):
             found = await self.jetstream.consumer_info(stream, name)
         last = None if found.delivered is None else found.delivered.last_active
         return ConsumerState(
@@ -307,9 +320,9 @@ class NatsBus(NatsConnection):
             found.config.metadata or {},
         )
 
-    async def remembers_since(self, stream: str) -> float | None:
+    async def history_complete_since(self, stream: str) -> float | None:
         """Return the stream's creation time, or the time of its oldest message if the stream is full."""
-        reply = await self.retry(partial(self.stream_seen, stream))
+        reply = await self.retry(partial(self.fetch_stream_info, stream))
         if reply is None:
             return None
         config, state = reply["config"], reply["state"]
@@ -320,7 +333,9 @@ class NatsBus(NatsConnection):
         return datetime.fromisoformat(state["first_ts"] if is_full else reply["created"]).timestamp()
 
 
-async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:
+async def _read_messages(
+    pulls: PullSubscription, left: int
+) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:
     """Yield up to `left` messages from an ephemeral consumer.
 
     Raises a nats-py error if a message is lost: such a consumer has no redelivery, and a partial result must not look
@@ -330,7 +345,7 @@ async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery,
     try:
         while left > 0:
             before = left
-            async for message in pulls.next(READ_S):
+            async for message in pulls.next(READ_TIMEOUT_S):
                 metadata, count = message.metadata, count + 1
                 if metadata.sequence.consumer != count:
                     raise nats.js.errors.ServiceUnavailableError(description="messages were lost in transit")

@@ -28,11 +28,11 @@ from nats.protocol import parser
 from hourglass.bus.config import BusConfig
 from hourglass.bus.node_keys import Credentials, public_key, read_seed
 from hourglass.bus.permissions import INBOX, inbox_of
-from hourglass.bus.server_errors import Refusals, UnencryptedServerError
+from hourglass.bus.server_errors import RejectionTracker, UnencryptedServerError
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
-from hourglass.runtime.timeouts import TimeLimits
+from hourglass.runtime.timeouts import SharedTimeouts
 
 TRACEPARENT = "traceparent"
 STATUS = re.compile(rb"NATS/1\.0 (\d{3}) ?([^\r\n]*)")
@@ -118,28 +118,28 @@ class NatsDelivery:
 
 
 RECONNECT_WAIT_S: Any = 0.2  # nats-py declares int but accepts float
-REFUSED_RETRY_S = 5.0
+REJECTED_RETRY_DELAY_S = 5.0
 """Reconnect delay after a rejection. Keys and permissions rarely change, and the server logs every attempt."""
 PING_S: Any = 5.0  # nats-py declares int but accepts float
 """Ping interval. Pings detect connections that die silently, for example when a router drops its state."""
-MAX_UNANSWERED = 2
-CLOSE_S = 2.0
-ACKNOWLEDGE_S = 0.1
+MAX_OUTSTANDING_PINGS = 2
+CLOSE_TIMEOUT_S = 2.0
+ACK_BATCH_DELAY_S = 0.1
 """How long acknowledgements are buffered for batching. The server redelivers after ten seconds."""
-OLDEST_SERVER = (2, 10)
+MIN_SERVER_VERSION = (2, 10)
 """The minimum NATS version, which introduced multi-subject consumers. Debian 12 ships an older version."""
-NO_ROOM = frozenset({10028, 10047})
+INSUFFICIENT_STORAGE_CODES = frozenset({10028, 10047})
 """JetStream's codes for a stream that would exceed the server's limit of memory or disk space."""
-NOT_WRITTEN = ("no space left on device", "file too large", "error creating store")
+WRITE_FAILURE_MARKERS = ("no space left on device", "file too large", "error creating store")
 """Substrings of JetStream errors that indicate a failed disk write. The error codes are ambiguous: they also cover
 other failures, such as a store that is closed during shutdown.
 """
 TOO_LARGE = 10054
 TOO_MANY_REQUESTS = 429
 """The status code that an overloaded server returns."""
-EXISTS_OTHERWISE = 10058
+STREAM_NAME_IN_USE = 10058
 """JetStream's code when another node has just created the stream with other settings."""
-PASSING = frozenset({Reason.BUS_UNREACHABLE, Reason.BUS_FULL})
+TRANSIENT_REASONS = frozenset({Reason.BUS_UNREACHABLE, Reason.BUS_FULL})
 """Reason codes of transient failures, which are retried quickly."""
 
 Error = (nats.errors.Error, nats.js.errors.Error, asyncio.TimeoutError, OSError)
@@ -187,7 +187,7 @@ class NodeClient(Client):
     It also accepts subjects and headers that are not valid UTF-8, which make nats-py stop reading.
     """
 
-    leaving = False
+    is_closing = False
     credentials: Credentials | None = None
 
     def __init__(self) -> None:
@@ -195,7 +195,7 @@ class NodeClient(Client):
         self._callbacks: dict[int, OnMessage] = {}
         """Message callbacks, by subscription ID."""
         self._ps = MessageParser(self._callbacks, self)
-        self.time_limits = TimeLimits()
+        self.time_limits = SharedTimeouts()
         self._acknowledgements: list[bytes] = []
         self._done = asyncio.get_running_loop().create_future()
         """A completed placeholder future for nats-py's flusher, which expects a future with each flush request."""
@@ -224,20 +224,24 @@ class NodeClient(Client):
         self, subject: str, payload: bytes = b"", reply: str = "", headers: dict[str, str] | None = None
     ) -> None:
         """Publish a message, using a fast path if it has no headers and fits in the write buffer."""
-        if headers is not None or not self.takes_at_once(payload) or len(payload) > self._max_payload:
+        if (
+            headers is not None
+            or not self.can_publish_immediately(payload)
+            or len(payload) > self._max_payload
+        ):
             await super().publish(subject, payload, reply, headers)
             return
         _validate_subject(subject)
         self._send(b"PUB %b %b %d\r\n%b\r\n" % (subject.encode(), reply.encode(), len(payload), payload))
 
-    def takes_at_once(self, payload: bytes) -> bool:
+    def can_publish_immediately(self, payload: bytes) -> bool:
         """Return True if the client is connected and the payload fits in the write buffer."""
         return self.is_connected and self._pending_data_size + len(payload) < self._max_pending_size
 
     def acknowledge(self, reply: bytes) -> None:
         """Queue an acknowledgement, to be sent shortly in a batch."""
         if not self._acknowledgements:
-            asyncio.get_running_loop().call_later(ACKNOWLEDGE_S, self.send_acknowledgements)
+            asyncio.get_running_loop().call_later(ACK_BATCH_DELAY_S, self.send_acknowledgements)
         self._acknowledgements.append(b"PUB %b 0\r\n\r\n" % reply)
 
     def send_acknowledgements(self) -> None:
@@ -288,7 +292,7 @@ class NodeClient(Client):
             return None
 
 
-async def open_client(config: BusConfig, refusals: Refusals) -> NodeClient:
+async def open_client(config: BusConfig, refusals: RejectionTracker) -> NodeClient:
     """Return a connected client that reconnects automatically. Raises ConfigError, or BusError like `NatsBus.connect`.
 
     One server may accept a node that another rejects, so after a rejection the next server is tried.
@@ -299,42 +303,42 @@ async def open_client(config: BusConfig, refusals: Refusals) -> NodeClient:
         try:
             return await _open(config, refusals, servers)
         except BusError as error:
-            if error.reason in PASSING:
+            if error.reason in TRANSIENT_REASONS:
                 raise
             log.warning("a bus server refuses", reason=error.reason.code, detail=error.detail)
             servers = [*servers[1:], servers[0]]
     return await _open(config, refusals, servers)
 
 
-async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> NodeClient:
+async def _open(config: BusConfig, refusals: RejectionTracker, servers: list[str]) -> NodeClient:
     async def on_error(error: Exception) -> None:
         log.debug("bus", error=describe(error))
         if (refusal := refusals.report(error)) is not None:
             log.warning("the bus refuses", reason=refusal.reason.code, detail=refusal.detail)
 
     async def on_disconnect() -> None:
-        if not client.leaving:
+        if not client.is_closing:
             log.warning("bus connection lost", reason=Reason.BUS_UNREACHABLE.code)
 
     async def on_reconnect() -> None:
-        refusals.shut_out = None
+        refusals.connection_error = None
         log.info("bus connection back")
 
     def choose_server(servers: list[Server], _: dict[str, Any]) -> tuple[Server, float]:
         server = min(servers, key=lambda server: server.reconnects)
-        refused = refusals.shut_out is not None and server.reconnects > 0
-        return server, REFUSED_RETRY_S if refused else RECONNECT_WAIT_S
+        refused = refusals.connection_error is not None and server.reconnects > 0
+        return server, REJECTED_RETRY_DELAY_S if refused else RECONNECT_WAIT_S
 
-    refusals.shut_out = None
+    refusals.connection_error = None
     # Load credentials before creating the client, because a client that never connected cannot be closed.
-    auth_options = _proofs(config)
+    auth_options = _auth_options(config)
     client = NodeClient()
     if config.credentials_file is not None:
         client.credentials = Credentials.read(config.credentials_file)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(close_client, client)
         try:
-            async with refusals.raised(), asyncio.timeout(config.connect_timeout_s):
+            async with refusals.raise_on_rejection(), asyncio.timeout(config.connect_timeout_s):
                 await client.connect(
                     servers=servers,
                     dont_randomize=True,
@@ -345,23 +349,23 @@ async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> No
                     max_reconnect_attempts=-1,
                     reconnect_time_wait=RECONNECT_WAIT_S,
                     ping_interval=PING_S,
-                    max_outstanding_pings=MAX_UNANSWERED,
+                    max_outstanding_pings=MAX_OUTSTANDING_PINGS,
                     reconnect_to_server_handler=choose_server,
                     allow_reconnect=True,
                     **auth_options,
                 )
         except Error as error:
-            raise failure(config, error) from error
+            raise to_bus_error(config, error) from error
         server = client.connected_server_version
-        if (server.major, server.minor) < OLDEST_SERVER:
-            oldest = ".".join(map(str, OLDEST_SERVER))
-            detail = f"{mask(config.url)} runs NATS {server}, but nodes need {oldest} or newer."
+        if (server.major, server.minor) < MIN_SERVER_VERSION:
+            oldest = ".".join(map(str, MIN_SERVER_VERSION))
+            detail = f"{strip_credentials(config.url)} runs NATS {server}, but nodes need {oldest} or newer."
             raise BusError(Reason.INVALID_CONFIG, detail)
         stack.pop_all()
     return client
 
 
-def _proofs(config: BusConfig) -> dict[str, Any]:
+def _auth_options(config: BusConfig) -> dict[str, Any]:
     """Return the nats-py options for authentication and TLS. Raises ConfigError(KEY_UNUSABLE)."""
     seed, tls = config.nkey_seed_file, config.tls
     return {
@@ -374,11 +378,11 @@ def _proofs(config: BusConfig) -> dict[str, Any]:
 
 
 async def close_client(client: NodeClient) -> None:
-    """Flush acknowledgements and close the connection, waiting at most `CLOSE_S`."""
-    client.leaving = True
+    """Flush acknowledgements and close the connection, waiting at most `CLOSE_TIMEOUT_S`."""
+    client.is_closing = True
     client.send_acknowledgements()
     try:
-        async with asyncio.timeout(CLOSE_S):
+        async with asyncio.timeout(CLOSE_TIMEOUT_S):
             await client.close()
     except Error:
         log.debug("closed without goodbye")
@@ -389,10 +393,10 @@ def reason_of(error: BaseException | None) -> Reason:
     match error:
         case BusError():
             return error.reason
-        case nats.js.errors.APIError(err_code=code) if code in NO_ROOM:
+        case nats.js.errors.APIError(err_code=code) if code in INSUFFICIENT_STORAGE_CODES:
             return Reason.BUS_FULL
         case nats.js.errors.APIError(description=str(description)) if any(
-            marker in description for marker in NOT_WRITTEN
+            marker in description for marker in WRITE_FAILURE_MARKERS
         ):
             return Reason.BUS_FULL
         case nats.js.errors.APIError(err_code=code) if code == TOO_LARGE:
@@ -404,7 +408,7 @@ def reason_of(error: BaseException | None) -> Reason:
         case nats.js.errors.ServiceUnavailableError():
             return Reason.BUS_UNREACHABLE
         case nats.js.errors.APIError(code=code, err_code=err_code) if (
-            code == TOO_MANY_REQUESTS or err_code == EXISTS_OTHERWISE
+            code == TOO_MANY_REQUESTS or err_code == STREAM_NAME_IN_USE
         ):
             return Reason.BUS_UNREACHABLE
         case nats.js.errors.APIError():
@@ -420,12 +424,12 @@ def describe(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
 
 
-def failure(config: BusConfig, error: BaseException) -> BusError:
+def to_bus_error(config: BusConfig, error: BaseException) -> BusError:
     """Convert a nats-py error to a BusError that names the server URLs."""
-    return BusError(reason_of(error), f"{mask(config.url)}: {describe(error)}")
+    return BusError(reason_of(error), f"{strip_credentials(config.url)}: {describe(error)}")
 
 
-def mask(url: str) -> str:
+def strip_credentials(url: str) -> str:
     """Remove credentials (everything up to an `@`) from a comma-separated list of URLs."""
     return ",".join(part.rpartition("@")[2] for part in url.split(","))
 

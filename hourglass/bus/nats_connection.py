@@ -16,29 +16,29 @@ from nats.js import JetStreamContext
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats_client import (
-    PASSING,
+    TRANSIENT_REASONS,
     Error,
     NodeClient,
     describe,
-    mask,
     open_client,
     reason_of,
+    strip_credentials,
 )
 from hourglass.bus.nats_publishing import Publisher
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.permissions import (
-    look_at,
+    stream_info_subject,
 )
 from hourglass.bus.port import StreamSpec
-from hourglass.bus.server_errors import Refusals
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError, ConfigError
 from hourglass.reasons import Reason
 
-SILENCE_S = 2.0
+HEARTBEAT_TIMEOUT_S = 2.0
 """Timeout of four missed heartbeats, after which the server, stream, consumer or subscription is presumed dead."""
 RETRY_S = 0.1
-FIRST_PATIENCE_S = 1.0
+INITIAL_ATTEMPT_TIMEOUT_S = 1.0
 T = TypeVar("T")
 
 log = Logger()
@@ -49,13 +49,13 @@ class NatsConnection:
     """A JetStream connection that replaces a closed client and recreates streams that the server has lost."""
 
     config: BusConfig
-    refusals: Refusals
+    refusals: RejectionTracker
     client: NodeClient
     jetstream: JetStreamContext
     streams: NatsStreams
     publisher: Publisher | None = None
     """This connection's publisher, created on first use."""
-    _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _reconnect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...], limit_s: float | None = None) -> None:
         """Create or update the streams, and remember them for later recreation.
@@ -63,7 +63,7 @@ class NatsConnection:
         A node without permission to create streams waits for another node to do so. `limit_s` is passed to `retry`.
         """
         self.streams.wanted.update({stream.name: stream for stream in streams})
-        await self.retry(lambda: self.streams.make(self.jetstream), limit_s=limit_s)
+        await self.retry(lambda: self.streams.ensure_all(self.jetstream), limit_s=limit_s)
 
     async def _publish(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
@@ -75,23 +75,28 @@ class NatsConnection:
     async def publish_once(self, subject: str, data: bytes) -> None:
         """Publish with a one-second timeout. Raises BusError if the server does not store the message in time."""
         await self.retry(
-            partial(self._publish, subject, data, None, FIRST_PATIENCE_S), limit_s=FIRST_PATIENCE_S
+            partial(self._publish, subject, data, None, INITIAL_ATTEMPT_TIMEOUT_S),
+            limit_s=INITIAL_ATTEMPT_TIMEOUT_S,
         )
 
-    async def stream_seen(self, stream: str, timeout_s: float = SILENCE_S) -> dict[str, Any] | None:
+    async def fetch_stream_info(
+        self, stream: str, timeout_s: float = HEARTBEAT_TIMEOUT_S
+    ) -> dict[str, Any] | None:
         """Return the stream info, or None if the stream does not exist. Raises BusError or a nats-py error."""
         try:
-            return await self.ask(look_at(stream), timeout_s=timeout_s)
+            return await self.api_request(stream_info_subject(stream), timeout_s=timeout_s)
         except nats.js.errors.NotFoundError:
             return None
 
-    async def ask(self, subject: str, payload: bytes = b"", timeout_s: float = SILENCE_S) -> dict[str, Any]:
+    async def api_request(
+        self, subject: str, payload: bytes = b"", timeout_s: float = HEARTBEAT_TIMEOUT_S
+    ) -> dict[str, Any]:
         """Send a JetStream API request and return the parsed reply.
 
         Raises a nats-py error on failure, including an error reply: a cluster without a leader cannot report whether a
         stream exists.
         """
-        async with self.refusals.raised(subject):
+        async with self.refusals.raise_on_rejection(subject):
             message = await self.client.request(subject, payload, timeout_s)
         reply: dict[str, Any] = json.loads(message.data)
         if "error" in reply:
@@ -114,45 +119,43 @@ class NatsConnection:
         clock = asyncio.get_running_loop().time
         last_error: BaseException | None = None
         limit_s = self.config.publish_timeout_s if limit_s is None else limit_s
-        deadline, attempt_timeout_s = (began or clock()) + limit_s, FIRST_PATIENCE_S
+        deadline, attempt_timeout_s = (began or clock()) + limit_s, INITIAL_ATTEMPT_TIMEOUT_S
         while True:
             try:
                 if self.client.is_closed:
                     async with asyncio.timeout_at(deadline):
-                        await self.open_again()
+                        await self.reconnect_if_closed()
                 async with asyncio.timeout_at(min(deadline, clock() + attempt_timeout_s)):
                     return await attempt()
             except (nats.js.errors.NoStreamResponseError, nats.js.errors.NotFoundError) as error:
                 last_error = error
                 with suppress(TimeoutError):
                     async with asyncio.timeout_at(min(deadline, clock() + attempt_timeout_s)):
-                        await self.try_making_streams()
+                        await self.try_recreate_streams()
             except TimeoutError:
                 attempt_timeout_s *= 2
             except Error as error:
                 last_error = error
-                if reason_of(error) not in PASSING:
+                if reason_of(error) not in TRANSIENT_REASONS:
                     raise BusError(reason_of(error), describe(error)) from error
             if clock() + RETRY_S >= deadline:
-                detail = (
-                    f"{mask(self.config.url)}: {describe(last_error) if last_error else 'no answer in time'}"
-                )
+                detail = f"{strip_credentials(self.config.url)}: {describe(last_error) if last_error else 'no answer in time'}"
                 raise BusError(reason_of(last_error), detail) from last_error
             await asyncio.sleep(RETRY_S)
 
-    async def open_again(self) -> None:
+    async def reconnect_if_closed(self) -> None:
         """Open a new connection if the client has closed permanently."""
-        async with self._opening:
+        async with self._reconnect_lock:
             if self.client.is_closed:
                 try:
                     self.client = await open_client(self.config, self.refusals)
                 except ConfigError as error:  # a key file has become unreadable since startup
                     raise BusError(Reason.BUS_DENIED, error.detail) from error
-                self.jetstream, self.publisher = self.client.jetstream(timeout=SILENCE_S), None
+                self.jetstream, self.publisher = self.client.jetstream(timeout=HEARTBEAT_TIMEOUT_S), None
 
-    async def try_making_streams(self) -> None:
+    async def try_recreate_streams(self) -> None:
         """Recreate any streams that the server has lost. Failures are logged, not raised."""
         try:
-            await self.streams.make(self.jetstream)
+            await self.streams.ensure_all(self.jetstream)
         except Error as error:
             log.debug("streams cannot be created", error=describe(error))

@@ -17,8 +17,8 @@ from nats.aio.subscription import Subscription
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo
 
 from hourglass.bus.nats_client import (
-    PASSING,
-    REFUSED_RETRY_S,
+    REJECTED_RETRY_DELAY_S,
+    TRANSIENT_REASONS,
     Error,
     NatsDelivery,
     NodeClient,
@@ -26,9 +26,9 @@ from hourglass.bus.nats_client import (
     reason_of,
     status_of,
 )
-from hourglass.bus.nats_connection import RETRY_S, SILENCE_S, NatsConnection
-from hourglass.bus.permissions import consume, pull
-from hourglass.bus.port import Notes, Subjects
+from hourglass.bus.nats_connection import HEARTBEAT_TIMEOUT_S, RETRY_S, NatsConnection
+from hourglass.bus.permissions import durable_create_subject, pull_subject
+from hourglass.bus.port import MetadataProvider, SubjectFilter
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -49,14 +49,14 @@ CHECK_EVERY_S = 30.0
 """Interval between consumer health checks. Recreating a consumer writes to disk, which reveals a full disk."""
 HEARTBEAT = "100"
 EXPIRED = ("404", "408")
-CUT_SHORT = "409"
+STATUS_CONFLICT = "409"
 """Status code for, among others, a pull whose next message would exceed its byte limit."""
 
 log = Logger()
 
 
 @dataclass(slots=True)
-class Pulls:
+class PullSubscription:
     """Issues successive pull requests for one consumer over a single subscription."""
 
     client: NodeClient
@@ -68,22 +68,22 @@ class Pulls:
     """The loop time at which the latest pull that got a message or a heartbeat was sent."""
     _arrived: deque[NatsDelivery] = field(default_factory=deque)
     """Received messages, at most as many as one pull requests."""
-    _news: asyncio.Future[None] | None = None
+    _wakeup: asyncio.Future[None] | None = None
     """Wake-up future, resolved when a message arrives while the consumer is waiting."""
 
     @classmethod
-    async def open(cls, client: NodeClient, stream: str, consumer: str) -> "Pulls":
+    async def open(cls, client: NodeClient, stream: str, consumer: str) -> "PullSubscription":
         """Subscribe to an inbox for pull responses. Raises a nats-py error on failure."""
         pulls = cls(client, stream, consumer)
-        pulls.subscription = await client.subscribe_directly(f"{client.new_inbox()}.*", pulls._put)
+        pulls.subscription = await client.subscribe_directly(f"{client.new_inbox()}.*", pulls._on_message)
         return pulls
 
-    def _put(self, subject: bytes, reply: bytes, data: bytes, headers: bytes) -> None:
+    def _on_message(self, subject: bytes, reply: bytes, data: bytes, headers: bytes) -> None:
         # No node uses a subject that is not text, but the subscriber has to see the message to acknowledge it.
         readable = subject.decode("utf-8", "backslashreplace")
         self._arrived.append(NatsDelivery(self.client, readable, data, reply, headers))
-        if self._news is not None and not self._news.done():
-            self._news.set_result(None)
+        if self._wakeup is not None and not self._wakeup.done():
+            self._wakeup.set_result(None)
 
     async def next(
         self, expires_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
@@ -94,13 +94,13 @@ class Pulls:
         pull. Status messages are recognized by their inbox subject, because publishers can forge any header.
         """
         requested_at = asyncio.get_running_loop().time()
-        inbox = await self._ask(expires_s)
+        inbox = await self._send_pull_request(expires_s)
         inbox_prefix = self.subscription.subject.removesuffix("*")
         for number in range(BATCH):
             while True:
                 if not self._arrived:
-                    self._news = asyncio.get_running_loop().create_future()
-                    await self.client.time_limits.wait(self._news, SILENCE_S)
+                    self._wakeup = asyncio.get_running_loop().create_future()
+                    await self.client.time_limits.wait(self._wakeup, HEARTBEAT_TIMEOUT_S)
                 message = self._arrived.popleft()
                 if not message.subject.startswith(inbox_prefix):
                     self.served_at = requested_at
@@ -109,7 +109,7 @@ class Pulls:
                 status, description = status_of(message.headers)
                 if message.subject != inbox:
                     continue
-                if status in EXPIRED or (status == CUT_SHORT and number):
+                if status in EXPIRED or (status == STATUS_CONFLICT and number):
                     return
                 if status != HEARTBEAT:
                     raise nats.js.errors.ServiceUnavailableError(description=f"{status} {description}")
@@ -117,7 +117,7 @@ class Pulls:
                 if is_enough():
                     return  # The next pull receives this pull's remaining messages.
 
-    async def _ask(self, expires_s: float) -> str:
+    async def _send_pull_request(self, expires_s: float) -> str:
         """Send a pull request and return the subject on which the server reports its status."""
         self.count += 1
         inbox = f"{self.subscription.subject.removesuffix('*')}{self.count}"
@@ -127,7 +127,9 @@ class Pulls:
             "expires": int(expires_s * NANOSECONDS),
             "idle_heartbeat": int(HEARTBEAT_S * NANOSECONDS),
         }
-        await self.client.publish(pull(self.stream, self.consumer), json.dumps(request).encode(), reply=inbox)
+        await self.client.publish(
+            pull_subject(self.stream, self.consumer), json.dumps(request).encode(), reply=inbox
+        )
         return inbox
 
     async def close(self) -> None:
@@ -145,12 +147,12 @@ class Backlog:
 
     last_sequence: int
     server_time: datetime
-    away_s: float
+    max_offline_s: float
     """Upper bound on the node's time offline, by its monotonic clock. Infinite after a process start."""
 
     def age_s(self, stored_at: datetime) -> float:
-        """Return a message's age at connection time, capped at `away_s` in case server clocks differ or jump."""
-        return max(0.0, min((self.server_time - stored_at).total_seconds(), self.away_s))
+        """Return a message's age at connection time, capped at `max_offline_s` in case server clocks differ or jump."""
+        return max(0.0, min((self.server_time - stored_at).total_seconds(), self.max_offline_s))
 
 
 @dataclass(slots=True)
@@ -163,16 +165,16 @@ class DurableConsumer:
     subjects: tuple[str, ...]
     name: str
     """The consumer's name on the server."""
-    notes: Notes
-    only: Subjects = lambda _: ()
-    pulls: Pulls | None = None
-    _set: tuple[tuple[str, ...], dict[str, str]] | None = None
+    notes: MetadataProvider
+    narrow_subjects: SubjectFilter = lambda _: ()
+    pulls: PullSubscription | None = None
+    _applied_config: tuple[tuple[str, ...], dict[str, str]] | None = None
     """The filter subjects and metadata last stored on the server."""
-    _waiting: int = 0
+    _pending_count: int = 0
     """Number of messages still pending when the latest pull ended."""
-    _trouble: Reason | None = None
+    _last_logged_reason: Reason | None = None
     """The last logged failure reason, used to suppress duplicate log lines."""
-    _good_until: float = 0.0
+    _next_check_at: float = 0.0
     """Event loop time until which health checks are skipped."""
     _failure: Reason | None = None
     """Why the latest subscription ended."""
@@ -191,25 +193,25 @@ class DurableConsumer:
         """Yield messages forever, recovering from lost connections, streams and consumers, and from denied access."""
         while True:
             try:
-                pulls = self.pulls or await self._make()
+                pulls = self.pulls or await self._open_subscription()
                 latest = None
                 try:
-                    async for latest in pulls.next(is_enough=self._has_news):
+                    async for latest in pulls.next(is_enough=self._is_config_outdated):
                         if self._backlog is not None:
                             self._set_age(latest, self._backlog)
                         yield latest
                 finally:
-                    self._waiting = 0 if latest is None else latest.metadata.num_pending
-                if self._has_news():
+                    self._pending_count = 0 if latest is None else latest.metadata.num_pending
+                if self._is_config_outdated():
                     await self._add(pulls.consumer)
-                self._waiting = 0
+                self._pending_count = 0
             except Error as error:
                 task = asyncio.current_task()
                 if task is not None and task.cancelling():
                     # A permanently closed client converts the cancellation into a connection error.
                     raise asyncio.CancelledError from error
                 reason = reason_of(error)
-                if reason is not self._trouble:
+                if reason is not self._last_logged_reason:
                     log_method = log.info if reason is Reason.BUS_UNREACHABLE else log.error
                     log_method(
                         "the consumer is created again",
@@ -218,23 +220,23 @@ class DurableConsumer:
                         error=describe(error),
                         advice=reason.advice,
                     )
-                self._trouble = self._failure = reason
+                self._last_logged_reason = self._failure = reason
                 await self.close()
-                await self.bus.try_making_streams()
-                await asyncio.sleep(RETRY_S if reason in PASSING else REFUSED_RETRY_S)
+                await self.bus.try_recreate_streams()
+                await asyncio.sleep(RETRY_S if reason in TRANSIENT_REASONS else REJECTED_RETRY_DELAY_S)
 
-    async def _make(self) -> Pulls:
-        await self.bus.open_again()
+    async def _open_subscription(self) -> PullSubscription:
+        await self.bus.reconnect_if_closed()
         info = await self.add()
         self._backlog = await self._read_backlog() if info.num_pending or info.num_ack_pending else None
-        self.pulls = await Pulls.open(self.bus.client, self.stream, info.name)
-        self._trouble = None
+        self.pulls = await PullSubscription.open(self.bus.client, self.stream, info.name)
+        self._last_logged_reason = None
         return self.pulls
 
     async def _read_backlog(self) -> Backlog | None:
         """Return the current backlog, or None if stream info is unavailable (all messages then count as new)."""
         try:
-            stream = await self.bus.stream_seen(self.stream)
+            stream = await self.bus.fetch_stream_info(self.stream)
         except Error:
             return None
         if stream is None:
@@ -252,9 +254,9 @@ class DurableConsumer:
     async def check(self, limit_s: float) -> None:
         """Raise BusError if the server rejects the consumer or cannot store its configuration."""
         clock = asyncio.get_running_loop().time
-        if clock() >= self._good_until:
+        if clock() >= self._next_check_at:
             await self.bus.retry(self.add, limit_s=limit_s)
-            self._good_until = clock() + CHECK_EVERY_S
+            self._next_check_at = clock() + CHECK_EVERY_S
 
     async def add(self) -> ConsumerInfo:
         """Create the consumer under whichever of its two names the server's permissions allow."""
@@ -266,15 +268,15 @@ class DurableConsumer:
             # Settings written by the previous release allow only the plain name.
             return await self._add(self.durable)
 
-    def _has_news(self) -> bool:
-        return self._wanted() != self._set
+    def _is_config_outdated(self) -> bool:
+        return self._desired_config() != self._applied_config
 
-    def _wanted(self) -> tuple[tuple[str, ...], dict[str, str]]:
-        return self.only(self._waiting) or self.subjects, dict(self.notes())
+    def _desired_config(self) -> tuple[tuple[str, ...], dict[str, str]]:
+        return self.narrow_subjects(self._pending_count) or self.subjects, dict(self.notes())
 
     async def _add(self, name: str) -> ConsumerInfo:
         """Create or update the consumer under the given name."""
-        subjects, notes = wanted = self._wanted()
+        subjects, notes = wanted = self._desired_config()
         config = ConsumerConfig(
             metadata=notes or None,
             durable_name=name,
@@ -283,9 +285,9 @@ class DurableConsumer:
             max_ack_pending=MAX_ACK_PENDING,
             filter_subjects=list(subjects),
         )
-        async with self.bus.refusals.raised(consume(self.stream, name)):
+        async with self.bus.refusals.raise_on_rejection(durable_create_subject(self.stream, name)):
             info = await self.bus.jetstream.add_consumer(self.stream, config)
-        self._set = wanted
+        self._applied_config = wanted
         return info
 
     async def close(self) -> None:

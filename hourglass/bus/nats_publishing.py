@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 import nats.js.errors
 
 from hourglass.bus.nats_client import NodeClient, status_of
-from hourglass.bus.server_errors import Refusals
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 NO_RESPONDERS = "503"
 """The status code that the server returns if no stream captures the subject."""
-FOR_NO_STREAM = {"Nats-Expected-Stream": "none"}
+REJECT_ME_HEADERS = {"Nats-Expected-Stream": "none"}
 """A header that makes every stream reject the message, by naming a nonexistent expected stream (NATS ADR-22)."""
 WRONG_STREAM = 10060
 """JetStream's error code for a message whose expected stream does not match."""
@@ -33,27 +33,27 @@ class Publisher:
     """Publishes messages to JetStream over one connection."""
 
     client: NodeClient
-    refusals: Refusals
+    refusals: RejectionTracker
     _inbox: str
-    _waiting: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = field(default_factory=dict)
+    _pending_acks: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = field(default_factory=dict)
     """Futures for the payload and headers of pending acknowledgements, by reply subject."""
     _count: int = 0
     stored: int = 0
     """Number of messages that the server has acknowledged as stored."""
 
     @classmethod
-    async def open(cls, client: NodeClient, refusals: Refusals) -> "Publisher":
+    async def open(cls, client: NodeClient, refusals: RejectionTracker) -> "Publisher":
         """Subscribe to publish acknowledgements. Raises a nats-py error on failure."""
         publisher = cls(client, refusals, client.new_inbox())
-        await client.subscribe_directly(f"{publisher._inbox}.*", publisher._confirm)
+        await client.subscribe_directly(f"{publisher._inbox}.*", publisher._on_ack)
         return publisher
 
     async def publish(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
     ) -> None:
         """Publish a message and wait until it is stored. Raises a nats-py error, or BusError on rejection."""
-        if self.refusals.shut_out is not None:
-            raise BusError(self.refusals.shut_out.reason, self.refusals.shut_out.detail)
+        if self.refusals.connection_error is not None:
+            raise BusError(self.refusals.connection_error.reason, self.refusals.connection_error.detail)
         self._count += 1
         inbox = f"{self._inbox}.{self._count}"
         key, confirmed = inbox.encode(), asyncio.get_running_loop().create_future()
@@ -62,14 +62,14 @@ class Publisher:
             if not confirmed.done():
                 confirmed.set_exception(BusError(refusal.reason, refusal.detail))
 
-        self._waiting[key], self.refusals.waiting[stop] = confirmed, subject
+        self._pending_acks[key], self.refusals.waiting[stop] = confirmed, subject
         try:
             await self.client.publish(
                 subject, data, reply=inbox, headers=None if headers is None else {**headers}
             )
             reply_data, status = await self.client.time_limits.wait(confirmed, limit_s)
         finally:
-            del self._waiting[key], self.refusals.waiting[stop]
+            del self._pending_acks[key], self.refusals.waiting[stop]
         if status_of(status)[0] == NO_RESPONDERS:
             raise nats.js.errors.NoStreamResponseError
         if b'"error"' in reply_data:
@@ -92,22 +92,22 @@ class Publisher:
         loop, reconnects = asyncio.get_running_loop(), self.client.stats["reconnects"]
         replies: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = {}
         try:
-            for payload, headers in ((b"", FOR_NO_STREAM), (data, None), (b"", FOR_NO_STREAM)):
+            for payload, headers in ((b"", REJECT_ME_HEADERS), (data, None), (b"", REJECT_ME_HEADERS)):
                 self._count += 1
                 inbox = f"{self._inbox}.{self._count}"
-                replies[inbox.encode()] = self._waiting[inbox.encode()] = loop.create_future()
+                replies[inbox.encode()] = self._pending_acks[inbox.encode()] = loop.create_future()
                 await self.client.publish(subject, payload, reply=inbox, headers=headers)
             before, confirmed, after = replies.values()
             await self.client.time_limits.wait(after, limit_s)
         finally:
             for key in replies:
-                del self._waiting[key]
+                del self._pending_acks[key]
         if confirmed.done() or not before.done() or self.client.stats["reconnects"] != reconnects:
             return False
         return all(_error_code(reply.result()[0]) == WRONG_STREAM for reply in (before, after))
 
-    def _confirm(self, subject: bytes, _: bytes, data: bytes, headers: bytes) -> None:
-        confirmed = self._waiting.get(subject)
+    def _on_ack(self, subject: bytes, _: bytes, data: bytes, headers: bytes) -> None:
+        confirmed = self._pending_acks.get(subject)
         if confirmed is not None and not confirmed.done():
             confirmed.set_result((data, headers))
 

@@ -14,9 +14,14 @@ import nats.js.errors
 from nats.js import JetStreamContext
 from nats.js.api import DiscardPolicy, RetentionPolicy, StorageType, StreamConfig, StreamInfo
 
-from hourglass.bus.permissions import create, delete, look_at, update
+from hourglass.bus.permissions import (
+    stream_create_subject,
+    stream_delete_subject,
+    stream_info_subject,
+    stream_update_subject,
+)
 from hourglass.bus.port import StreamSpec, matches_any
-from hourglass.bus.server_errors import Refusals
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -25,23 +30,23 @@ REPLICAS = 3
 """Default replica count in a cluster. Acknowledged messages survive the loss of one server."""
 NO_PEERS, NO_CLUSTER = 10005, 10074
 """JetStream's codes for too few servers in a cluster, and for replicas requested from a single server."""
-NO_ROOM = 10047
+INSUFFICIENT_DISK = 10047
 """JetStream's code for a stream that would reserve more disk space than is free."""
 NO_MEMORY = 10028
 """JetStream's code for a stream that would exceed the server's memory limit for streams."""
-LEAST_BYTES = 16 * 1024 * 1024
+MIN_STREAM_BYTES = 16 * 1024 * 1024
 """The minimum size to which a stream's limit is reduced. A local network needs far less."""
-IN_CONFLICT = frozenset({10052, 10065})
+CONFIG_CONFLICT_CODES = frozenset({10052, 10065})
 """JetStream's codes for an invalid stream configuration and for subjects that overlap another stream's."""
-COMPARED = (
+COMPARED_SETTINGS = (
     *("subjects", "max_age", "max_bytes", "max_msg_size"),
     *("max_msgs", "max_msgs_per_subject", "num_replicas"),
 )
 """The stream settings that are compared to decide whether a stream needs an update."""
 UNLIMITED = -1
-ONLY_LOOKS_S = 30.0
+CREATE_DENIED_BACKOFF_S = 30.0
 """How long a node without permission to create streams waits before it tries again."""
-MOVES_AGAIN_S = 600.0
+DELETE_DENIED_BACKOFF_S = 600.0
 """How long a node without permission to delete a stream waits before it tries again."""
 
 log = Logger()
@@ -51,20 +56,20 @@ log = Logger()
 class NatsStreams:
     """Manages the streams that a node needs."""
 
-    refusals: Refusals
+    refusals: RejectionTracker
     replicas: int | None
     """Replica count per stream. None means three in a cluster, otherwise one."""
     wanted: dict[str, StreamSpec] = field(default_factory=dict)
-    _only_looks_until: float = 0.0
+    _read_only_until: float = 0.0
     """Event loop time until which the node, having been denied, does not try to create or update streams."""
-    _moves_none_until: float = 0.0
+    _skip_migration_until: float = 0.0
     """Event loop time until which the node does not try to move streams from disk to memory."""
 
-    async def make(self, jetstream: JetStreamContext) -> None:
+    async def ensure_all(self, jetstream: JetStreamContext) -> None:
         """Create or update the streams. Raises BusError or a nats-py error."""
         for spec in self.wanted.values():
             try:
-                await self._make(jetstream, spec)
+                await self._ensure(jetstream, spec)
             except nats.js.errors.APIError as error:
                 if error.err_code == NO_CLUSTER:
                     detail = f"`bus.replicas` is {self.replicas}, but the server is not in a cluster."
@@ -73,7 +78,7 @@ class NatsStreams:
                     needed = self.replicas or REPLICAS
                     detail = f"{spec.name} needs {needed} servers. Start them, or set `bus.replicas`."
                     raise BusError(Reason.BUS_UNREACHABLE, detail) from error
-                if error.err_code in IN_CONFLICT:
+                if error.err_code in CONFIG_CONFLICT_CODES:
                     detail = (
                         f"The server cannot create stream {spec.name}: {error.description}. If another stream "
                         "conflicts with it, delete that stream, or use a NATS account that has no streams."
@@ -85,10 +90,10 @@ class NatsStreams:
         """Return the name of the stream that stores this subject."""
         return next((spec.name for spec in self.wanted.values() if matches_any(spec.subjects, subject)), None)
 
-    async def _make(self, jetstream: JetStreamContext, spec: StreamSpec) -> None:
+    async def _ensure(self, jetstream: JetStreamContext, spec: StreamSpec) -> None:
         # Read the state first: nodes with read-only permissions, as agents should have, can use existing streams.
         try:
-            async with self.refusals.raised(look_at(spec.name)):
+            async with self.refusals.raise_on_rejection(stream_info_subject(spec.name)):
                 found = await jetstream.stream_info(spec.name)
         except nats.js.errors.NotFoundError:
             await self._create(jetstream, spec)
@@ -97,22 +102,22 @@ class NatsStreams:
             if spec.in_memory and is_on_disk and await self._delete(jetstream, spec):
                 await self._create(jetstream, spec)
             else:
-                await self._bring_up_to_date(jetstream, spec, found)
+                await self._update(jetstream, spec, found)
 
     async def _delete(self, jetstream: JetStreamContext, spec: StreamSpec) -> bool:
         """Delete the stream. Return False if the node lacks permission or the server lacks memory to recreate it."""
         now = asyncio.get_running_loop().time()
-        if now < self._moves_none_until:
+        if now < self._skip_migration_until:
             return False
         try:
-            async with self.refusals.raised(delete(spec.name)):
+            async with self.refusals.raise_on_rejection(stream_delete_subject(spec.name)):
                 await jetstream.delete_stream(spec.name)
         except nats.js.errors.NotFoundError:
             return True
         except BusError:
-            if self.refusals.shut_out is not None:
+            if self.refusals.connection_error is not None:
                 raise
-            self._moves_none_until = now + MOVES_AGAIN_S
+            self._skip_migration_until = now + DELETE_DENIED_BACKOFF_S
             return False
         log.info("a stream moves from the bus server's disk to its memory", stream=spec.name)
         return True
@@ -131,8 +136,8 @@ class NatsStreams:
                     elif config.storage == StorageType.MEMORY and _lacks_memory(error):
                         config = config.evolve(storage=StorageType.FILE)
                         # Never retry the move to memory: each retry would delete the stored messages.
-                        self._moves_none_until = inf
-                        _tell_of_little_memory(spec)
+                        self._skip_migration_until = inf
+                        _warn_low_memory(spec)
                     elif (
                         error.err_code == NO_PEERS
                         and spec.in_memory
@@ -140,7 +145,10 @@ class NatsStreams:
                     ):
                         # A restarted server cannot place a replica on a peer that it has not seen since the restart.
                         config = config.evolve(num_replicas=(config.num_replicas or 1) - 1)
-                    elif error.err_code == NO_ROOM and (half := (config.max_bytes or 0) // 2) >= LEAST_BYTES:
+                    elif (
+                        error.err_code == INSUFFICIENT_DISK
+                        and (half := (config.max_bytes or 0) // 2) >= MIN_STREAM_BYTES
+                    ):
                         config = config.evolve(max_bytes=half)
                     else:
                         raise
@@ -148,15 +156,15 @@ class NatsStreams:
                 # Leave half of the available space for the other stream.
                 config = config.evolve(max_bytes=(config.max_bytes or 0) // 2)
                 await jetstream.update_stream(config)
-                _tell_of_little_room(spec, config)
+                _warn_low_disk(spec, config)
 
-        if not await self._may(create(spec.name), add, _config(spec, self.replicas or REPLICAS)):
+        if not await self._apply_if_permitted(
+            stream_create_subject(spec.name), add, _config(spec, self.replicas or REPLICAS)
+        ):
             detail = f"The stream {spec.name} does not exist yet. An aggregator creates it."
             raise BusError(Reason.BUS_UNREACHABLE, detail) from None
 
-    async def _bring_up_to_date(
-        self, jetstream: JetStreamContext, spec: StreamSpec, found: StreamInfo
-    ) -> None:
+    async def _update(self, jetstream: JetStreamContext, spec: StreamSpec, found: StreamInfo) -> None:
         wanted = self.replicas or (REPLICAS if _is_in_cluster(found) else 1)
         # Never lower the replica count: two nodes with different settings would keep overwriting each other.
         config = _config(spec, max(wanted, found.config.num_replicas or 1))
@@ -164,36 +172,38 @@ class NatsStreams:
         if not _differs(found.config, config):
             return
         try:
-            await self._may(update(spec.name), jetstream.update_stream, config)
+            await self._apply_if_permitted(stream_update_subject(spec.name), jetstream.update_stream, config)
         except nats.js.errors.APIError as error:
             same_size = config.evolve(max_bytes=found.config.max_bytes)
-            if error.err_code == NO_ROOM and _differs(found.config, same_size):
-                await self._may(update(spec.name), jetstream.update_stream, same_size)
+            if error.err_code == INSUFFICIENT_DISK and _differs(found.config, same_size):
+                await self._apply_if_permitted(
+                    stream_update_subject(spec.name), jetstream.update_stream, same_size
+                )
             elif error.err_code == NO_PEERS:
                 log.warning("too few servers for a stream's replicas", stream=spec.name, replicas=wanted)
-            elif error.err_code != NO_ROOM:
+            elif error.err_code != INSUFFICIENT_DISK:
                 raise
 
-    async def _may(
+    async def _apply_if_permitted(
         self, subject: str, change: Callable[[StreamConfig], Awaitable[Any]], config: StreamConfig
     ) -> bool:
         """Apply a stream change. Return False if this node lacks the permission."""
         now = asyncio.get_running_loop().time()
-        if now < self._only_looks_until:
+        if now < self._read_only_until:
             return False
         try:
-            async with self.refusals.raised(subject):
+            async with self.refusals.raise_on_rejection(subject):
                 await change(config)
         except BusError as error:
-            if self.refusals.shut_out is not None:
+            if self.refusals.connection_error is not None:
                 raise
             log.info("streams are left to others", detail=error.detail)
-            self._only_looks_until = now + ONLY_LOOKS_S
+            self._read_only_until = now + CREATE_DENIED_BACKOFF_S
             return False
         return True
 
 
-def _tell_of_little_room(spec: StreamSpec, config: StreamConfig) -> None:
+def _warn_low_disk(spec: StreamSpec, config: StreamConfig) -> None:
     log.warning(
         "the bus server has little room",
         stream=spec.name,
@@ -210,7 +220,7 @@ def _lacks_memory(error: nats.js.errors.APIError) -> bool:
     )
 
 
-def _tell_of_little_memory(spec: StreamSpec) -> None:
+def _warn_low_memory(spec: StreamSpec) -> None:
     log.warning(
         "the bus server has too little memory for a stream",
         stream=spec.name,
@@ -237,7 +247,7 @@ def _config(spec: StreamSpec, replicas: int) -> StreamConfig:
 
 
 def _differs(found: StreamConfig, wanted: StreamConfig) -> bool:
-    return any(getattr(found, name) != getattr(wanted, name) for name in COMPARED)
+    return any(getattr(found, name) != getattr(wanted, name) for name in COMPARED_SETTINGS)
 
 
 def _is_in_cluster(info: StreamInfo) -> bool:

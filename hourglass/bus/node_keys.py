@@ -16,7 +16,7 @@ import nkeys
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_open
+from hourglass.secrets.files import read_plaintext_secret
 from hourglass.secrets.known import KNOWN, Secret
 
 SEED_BYTES = 32
@@ -50,12 +50,12 @@ def new_seed() -> str:
 def read_seed(seed_file: Path) -> Seed:
     """Read and validate the seed in a file. Raises ConfigError(KEY_UNUSABLE)."""
     public_key(seed_file)
-    return Seed(read_open(seed_file))
+    return Seed(read_plaintext_secret(seed_file))
 
 
 def public_key(seed_file: Path) -> str:
     """Return the public key for a seed file. Raises ConfigError(KEY_UNUSABLE), which never includes the seed."""
-    seed = read_open(seed_file)
+    seed = read_plaintext_secret(seed_file)
     try:
         public: bytes = nkeys.from_seed(seed.encode("ascii")).public_key
         return check_public_key(public.decode("ascii"))
@@ -80,7 +80,7 @@ class Credentials:
     @classmethod
     def read(cls, file: Path) -> "Credentials":
         """Parse a `.creds` file. Raises ConfigError(KEY_UNUSABLE), which never includes the file's contents."""
-        found = CREDENTIALS.search(read_open(file))
+        found = CREDENTIALS.search(read_plaintext_secret(file))
         try:
             if found is None:
                 raise ValueError

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 INBOX = "_INBOX"
 """The default subject prefix on which NATS clients receive replies."""
-ACKS_NAME_ACCOUNT = (2, 16)
+ACK_V2_SERVER_VERSION = (2, 16)
 """The NATS release whose ack subjects include the account by default. Older ones enable this in `feature_flags`."""
-ASKED, PASSED_ON = "$JS.API.", "$JS.hourglass.API."
+JS_API_PREFIX, FORWARDED_JS_API_PREFIX = "$JS.API.", "$JS.hourglass.API."
 """Subject prefixes of JetStream requests: as a client sends them, and as a leaf node forwards them."""
 
 
@@ -41,18 +41,26 @@ class Permissions:
 
 def permissions_for(access: Access, inbox: str) -> Permissions:
     """Return the minimal permissions for `access`, with replies restricted to `inbox`."""
-    api_subjects = [look_at(stream) for stream in access.inspects]
+    api_subjects = [stream_info_subject(stream) for stream in access.inspects]
     for stream in access.creates:
-        api_subjects += [create(stream), update(stream)]
-    api_subjects += [delete(stream) for stream in access.deletes]
-    reader = reader_of(inbox)
+        api_subjects += [stream_create_subject(stream), stream_update_subject(stream)]
+    api_subjects += [stream_delete_subject(stream) for stream in access.deletes]
+    reader = reader_name(inbox)
     for stream in access.reads:
-        api_subjects += [make_reader(stream, reader), pull(stream, reader), drop_reader(stream, reader)]
-        api_subjects += [list_consumers(stream), look_at_consumer(stream, "*")]
+        api_subjects += [
+            reader_create_subject(stream, reader),
+            pull_subject(stream, reader),
+            reader_delete_subject(stream, reader),
+        ]
+        api_subjects += [consumer_names_subject(stream), consumer_info_subject(stream, "*")]
     for stream, durable in access.consumers:
         # Also allow the plain durable name, which nodes of the previous release use.
-        for name in dict.fromkeys((consumer_of(durable, inbox), durable)):
-            api_subjects += [consume(stream, name), pull(stream, name), *acknowledge(stream, name)]
+        for name in dict.fromkeys((consumer_name(durable, inbox), durable)):
+            api_subjects += [
+                durable_create_subject(stream, name),
+                pull_subject(stream, name),
+                *ack_subjects(stream, name),
+            ]
     return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))
 
 
@@ -61,12 +69,12 @@ def inbox_of(public_key: str) -> str:
     return f"{INBOX}.{public_key}"
 
 
-def reader_of(inbox: str) -> str:
+def reader_name(inbox: str) -> str:
     """Return the name of the ephemeral consumer with which a node replays a stream."""
     return f"reader-{inbox.rpartition('.')[2]}"
 
 
-def consumer_of(durable: str, inbox: str) -> str:
+def consumer_name(durable: str, inbox: str) -> str:
     """Return the server-side name of a node's durable consumer. Deriving the name requires the node's public key.
 
     An attacker who knew the name could set the consumer's pull subject as the reply subject of a request. The server's
@@ -75,80 +83,84 @@ def consumer_of(durable: str, inbox: str) -> str:
     return durable if inbox == INBOX else f"{durable}-{inbox.rpartition('.')[2]}"
 
 
-def is_of(name: str, durable: str) -> bool:
+def is_consumer_name_for(name: str, durable: str) -> bool:
     """Return True if `name` is the server-side name of the durable consumer, for any inbox."""
     return name == durable or name.startswith(f"{durable}-")
 
 
-def look_at(stream: str) -> str:
+def stream_info_subject(stream: str) -> str:
     """Return the subject for reading a stream's info."""
     return f"$JS.API.STREAM.INFO.{stream}"
 
 
-def create(stream: str) -> str:
+def stream_create_subject(stream: str) -> str:
     """Subject for creating a stream."""
     return f"$JS.API.STREAM.CREATE.{stream}"
 
 
-def update(stream: str) -> str:
+def stream_update_subject(stream: str) -> str:
     """Subject for changing a stream's settings."""
     return f"$JS.API.STREAM.UPDATE.{stream}"
 
 
-def delete(stream: str) -> str:
+def stream_delete_subject(stream: str) -> str:
     """Subject for deleting a stream."""
     return f"$JS.API.STREAM.DELETE.{stream}"
 
 
-def consume(stream: str, durable: str) -> str:
+def durable_create_subject(stream: str, durable: str) -> str:
     """Return the subject for creating a durable consumer. Permissions cannot restrict the consumer's filter."""
     return f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{durable}"
 
 
-def list_consumers(stream: str) -> str:
+def consumer_names_subject(stream: str) -> str:
     """Return the subject for listing a stream's consumers."""
     return f"$JS.API.CONSUMER.NAMES.{stream}"
 
 
-def look_at_consumer(stream: str, durable: str) -> str:
+def consumer_info_subject(stream: str, durable: str) -> str:
     """Return the subject for reading a consumer's info."""
     return f"$JS.API.CONSUMER.INFO.{stream}.{durable}"
 
 
-def make_reader(stream: str, reader: str | None) -> str:
+def reader_create_subject(stream: str, reader: str | None) -> str:
     """Return the subject for creating an ephemeral consumer. If `reader` is None, the server chooses the name."""
     return f"$JS.API.CONSUMER.CREATE.{stream}" + ("" if reader is None else f".{reader}")
 
 
-def drop_reader(stream: str, reader: str) -> str:
+def reader_delete_subject(stream: str, reader: str) -> str:
     """Subject for deleting a temporary consumer early."""
     return f"$JS.API.CONSUMER.DELETE.{stream}.{reader}"
 
 
-def pull(stream: str, durable: str) -> str:
+def pull_subject(stream: str, durable: str) -> str:
     """Subject for requesting a consumer's messages."""
     return f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{durable}"
 
 
-def acknowledge(stream: str, durable: str) -> tuple[str, str]:
+def ack_subjects(stream: str, durable: str) -> tuple[str, str]:
     """Return both acknowledgement subjects of a consumer.
 
-    The first format applies up to NATS 2.15. The second, used from `ACKS_NAME_ACCOUNT` on, starts with the server's
+    The first format applies up to NATS 2.15. The second, used from `ACK_V2_SERVER_VERSION` on, starts with the server's
     domain and account.
     """
     return f"$JS.ACK.{stream}.{durable}.>", f"$JS.ACK.*.*.{stream}.{durable}.>"
 
 
-def names_account(subject: str) -> bool:
+def is_v2_ack_subject(subject: str) -> bool:
     """Return True for an acknowledgement subject in the newer format, which includes the account."""
     return subject.startswith("$JS.ACK.") and subject.count(".") > "$JS.ACK.stream.consumer.0".count(".")
 
 
 def is_pull(subject: str) -> bool:
     """Return True if the subject is a consumer's pull request subject."""
-    return subject.startswith(f"{ASKED}CONSUMER.MSG.NEXT.")
+    return subject.startswith(f"{JS_API_PREFIX}CONSUMER.MSG.NEXT.")
 
 
-def from_leaf(subject: str) -> str:
+def forwarded_subject(subject: str) -> str:
     """Return the subject under which a leaf node forwards a message to the cluster."""
-    return PASSED_ON + subject.removeprefix(ASKED) if subject.startswith(ASKED) else subject
+    return (
+        FORWARDED_JS_API_PREFIX + subject.removeprefix(JS_API_PREFIX)
+        if subject.startswith(JS_API_PREFIX)
+        else subject
+    )

@@ -13,8 +13,8 @@ from typing import Protocol
 
 from hourglass.bus.permissions import Access
 
-Notes = Callable[[], Mapping[str, str]]
-Subjects = Callable[[int], tuple[str, ...]]
+MetadataProvider = Callable[[], Mapping[str, str]]
+SubjectFilter = Callable[[int], tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ class ConsumerState:
     """When the consumer was created. If a server loses its store, the node creates it again."""
     last: float | None
     """When the consumer last received a message, or None if it never has."""
-    listens: bool = True
+    is_listening: bool = True
     """True if the node is currently waiting for messages."""
     notes: Mapping[str, str] = field(default_factory=dict)
     """Metadata that the node has published about itself on the consumer."""
@@ -103,11 +103,11 @@ class StreamReader(Protocol):
         """
         ...
 
-    async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
         """Return the state of a node's consumer, or None if absent. Raises BusError(BUS_UNREACHABLE | BUS_DENIED)."""
         ...
 
-    async def remembers_since(self, stream: str) -> float | None:
+    async def history_complete_since(self, stream: str) -> float | None:
         """Return the server time since which the stream's history is complete, apart from expired messages.
 
         This is the stream's creation time, or the time of its oldest message if the stream is full. Returns None if the
@@ -144,8 +144,8 @@ class Bus(Protocol):
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes = dict,
-        only: Subjects = lambda _: (),
+        notes: MetadataProvider = dict,
+        only: SubjectFilter = lambda _: (),
     ) -> AbstractAsyncContextManager[AsyncIterator[Delivery]]:
         """Subscribe through a durable consumer, which keeps its position between connections.
 
@@ -162,8 +162,8 @@ class Bus(Protocol):
         """
         ...
 
-    async def listeners(
-        self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
+    async def count_listeners(
+        self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
         """Return the number of connections waiting on this consumer, including this one. Each message goes to only one.
 
@@ -172,7 +172,7 @@ class Bus(Protocol):
         """
         ...
 
-    async def certified_until(self) -> float | None:
+    async def certificate_expiry(self) -> float | None:
         """Return the earliest Unix expiry time of the server certificates, or None without TLS. Raises BusError."""
         ...
 

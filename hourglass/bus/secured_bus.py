@@ -23,9 +23,9 @@ import yaml
 
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.permissions import Access, inbox_of, permissions_for
-from hourglass.bus.server_files import SEED, ServerFiles, folder_of, write
+from hourglass.bus.server_files import SEED, ServerFiles, folder_of, write_atomically
 from hourglass.bus.server_settings import AUTHORITY
-from hourglass.bus.server_users import Site, User, users_of_cluster, users_of_leaf
+from hourglass.bus.server_users import Site, User, render_cluster_users, render_leaf_users
 from hourglass.bus.topology import Topology
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -51,9 +51,9 @@ class BusChanges:
     rekeyed: tuple[str, ...]
     removed: tuple[str, ...]
     kept: tuple[str, ...]
-    relinked: bool = False
+    needs_restart: bool = False
     """True if running servers must be restarted, because a reload does not apply all of the changes."""
-    ending: tuple[Path, ...] = ()
+    expiring_certificates: tuple[Path, ...] = ()
     """Server certificates that expire soon and cannot be renewed without the authority's key."""
 
 
@@ -74,14 +74,14 @@ def write_bus(
     folder = folder.resolve()
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        known = _known(folder)
-        _check_that_somebody_stays(folder, known, members)
+        known = _read_node_keys(folder)
+        _check_some_node_remains(folder, known, members)
         files = ServerFiles.open(folder, topology, now)
         node_folders = {member.name: folder / "nodes" / member.name for member in members}
         node_folders |= {leaf.node: folder_of(folder, leaf.server.name) for leaf in topology.leaves}
         supplied_keys = {member.name: member.public_key for member in members}
         keys = {
-            name: _key(node_folder / SEED, supplied_keys.get(name), known.get(name))
+            name: _resolve_key(node_folder / SEED, supplied_keys.get(name), known.get(name))
             for name, node_folder in node_folders.items()
         }
         _check_that_keys_differ(keys)
@@ -90,10 +90,10 @@ def write_bus(
         changed = {name for name, key in keys.items() if known.get(name, key) != key}
         former = {name: known[name] for name in changed} if with_former_keys else {}
         needs_restart = _write_servers(files, keys, former, members)
-        write(folder / NODES, yaml.safe_dump(keys), secret=True)
+        write_atomically(folder / NODES, yaml.safe_dump(keys), secret=True)
         removed = tuple(sorted(known.keys() - keys.keys()))
         for name in removed:
-            _forget(folder / "nodes" / name)
+            _delete_node_files(folder / "nodes" / name)
     except OSError as error:
         # The error of a full disk does not name the file.
         raise ConfigError(Reason.INVALID_CONFIG, f"{error.filename or folder}: {error.strerror}.") from error
@@ -102,12 +102,12 @@ def write_bus(
         rekeyed=tuple(sorted(changed)),
         removed=removed,
         kept=tuple(sorted((keys.keys() & known.keys()) - changed)),
-        relinked=needs_restart,
-        ending=files.ending(),
+        needs_restart=needs_restart,
+        expiring_certificates=files.expiring_certificates(),
     )
 
 
-def _known(folder: Path) -> dict[str, str]:
+def _read_node_keys(folder: Path) -> dict[str, str]:
     """Read the current nodes' public keys from `nodes.yaml`."""
     nodes = folder / NODES
     found = yaml.safe_load(nodes.read_text("utf-8")) if nodes.exists() else {}
@@ -116,7 +116,7 @@ def _known(folder: Path) -> dict[str, str]:
     return found
 
 
-def _check_that_somebody_stays(folder: Path, known: Mapping[str, str], members: Sequence[BusMember]) -> None:
+def _check_some_node_remains(folder: Path, known: Mapping[str, str], members: Sequence[BusMember]) -> None:
     """Reject a member list that shares no node with the folder. It is probably another network's, and would lock out
     all nodes.
     """
@@ -128,7 +128,7 @@ def _check_that_somebody_stays(folder: Path, known: Mapping[str, str], members: 
         raise ConfigError(Reason.INVALID_CONFIG, detail)
 
 
-def _key(seed: Path, supplied_key: str | None, current_key: str | None) -> str:
+def _resolve_key(seed: Path, supplied_key: str | None, current_key: str | None) -> str:
     """Return the node's public key. Generates a seed if the node has no key, and deletes a seed that is obsolete."""
     if supplied_key is not None:
         if seed.exists() and public_key(seed) != supplied_key:
@@ -137,7 +137,7 @@ def _key(seed: Path, supplied_key: str | None, current_key: str | None) -> str:
     if current_key is not None:
         return current_key
     if not seed.exists():
-        write(seed, new_seed() + "\n", secret=True)
+        write_atomically(seed, new_seed() + "\n", secret=True)
     return public_key(seed)
 
 
@@ -166,14 +166,15 @@ def _write_servers(
     # A node that left its operator set is also removed from its site's leaf node.
     users_by_leaf = {
         leaf: {user: users[user] for name in leaf.nodes for user in users_of.get(name, ())}
-        for leaf in files.place.leaves
+        for leaf in files.topology.leaves
     }
     sites = {leaf.node: Site(keys[leaf.node], leaf_users) for leaf, leaf_users in users_by_leaf.items()}
     needs_restart = [
-        files.write_server(server, users_of_cluster(users, sites)) for server in files.place.servers
+        files.write_server(server, render_cluster_users(users, sites)) for server in files.topology.servers
     ]
     needs_restart += [
-        files.write_leaf(leaf.server, users_of_leaf(leaf_users)) for leaf, leaf_users in users_by_leaf.items()
+        files.write_leaf(leaf.server, render_leaf_users(leaf_users))
+        for leaf, leaf_users in users_by_leaf.items()
     ]
     return any(needs_restart)
 
@@ -188,13 +189,13 @@ def _write_node(node_folder: Path, name: str, topology: Topology, files: ServerF
     deployed_folder = topology.nodes_in or node_folder
     tls = {}
     if files.authority is not None:
-        write(node_folder / AUTHORITY, files.authority)
+        write_atomically(node_folder / AUTHORITY, files.authority)
         tls = {"ca_file": str(deployed_folder / AUTHORITY)}
     bus = {"url": topology.urls(name), "nkey_seed_file": str(deployed_folder / SEED), "tls": tls}
-    write(node_folder / SETTINGS, yaml.safe_dump({"bus": bus}, sort_keys=False))
+    write_atomically(node_folder / SETTINGS, yaml.safe_dump({"bus": bus}, sort_keys=False))
 
 
-def _forget(folder: Path) -> None:
+def _delete_node_files(folder: Path) -> None:
     """Delete the files of a removed node."""
     for name in (SEED, SETTINGS, AUTHORITY):
         (folder / name).unlink(missing_ok=True)

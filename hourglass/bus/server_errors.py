@@ -12,13 +12,13 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from hourglass.bus.permissions import ASKED, PASSED_ON
+from hourglass.bus.permissions import FORWARDED_JS_API_PREFIX, JS_API_PREFIX
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 FORBIDDEN = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"')
-UNKNOWN_NODE = re.compile(r"authorization violation|authentication (?:expired|revoked|timeout)")
-OUT_OF_DATE = frozenset({9, 10})
+AUTH_FAILURE = re.compile(r"authorization violation|authentication (?:expired|revoked|timeout)")
+CERTIFICATE_DATE_ERRORS = frozenset({9, 10})
 """OpenSSL's codes for a certificate that is not valid yet, and for one that has expired."""
 
 
@@ -27,16 +27,16 @@ class UnencryptedServerError(OSError):
 
 
 @dataclass(slots=True)
-class Refusals:
+class RejectionTracker:
     """Tracks the server's rejections on one connection and propagates them to waiting calls."""
 
-    shut_out: BusError | None = None
+    connection_error: BusError | None = None
     """The authentication or TLS error that blocks the connection, or None once the node is connected."""
     waiting: dict[Callable[[BusError], None], str] = field(default_factory=dict)
     """Maps each waiting call's failure callback to the subject on which the call published."""
 
     @asynccontextmanager
-    async def raised(self, subject: str = "") -> AsyncIterator[None]:
+    async def raise_on_rejection(self, subject: str = "") -> AsyncIterator[None]:
         """Raise BusError inside this context as soon as the subject is denied, or authentication or TLS fails."""
         limit = asyncio.timeout(None)
         refusal: BusError | None = None
@@ -50,8 +50,8 @@ class Refusals:
         try:
             async with limit:
                 self.waiting[stop] = subject
-                if self.shut_out is not None:
-                    stop(self.shut_out)
+                if self.connection_error is not None:
+                    stop(self.connection_error)
                 yield
         except TimeoutError:
             if refusal is None:
@@ -64,26 +64,33 @@ class Refusals:
         """Fail the calls affected by a connection error. Return a permission error if no call was waiting for it."""
         text = str(error).lower()  # nats-py has already wrapped some of these errors
         if (forbidden := FORBIDDEN.search(text)) is not None:
-            operation, subject = forbidden[1], forbidden[2].replace(PASSED_ON.lower(), ASKED.lower())
+            operation, subject = (
+                forbidden[1],
+                forbidden[2].replace(FORWARDED_JS_API_PREFIX.lower(), JS_API_PREFIX.lower()),
+            )
             refusal = BusError(Reason.BUS_DENIED, f"No permission for {operation} to {subject}.")
             # A node without its inbox receives no replies, so a denied subscription affects every call.
-            return None if self._stop(refusal, subject if operation == "publish" else None) else refusal
+            return (
+                None
+                if self._fail_waiting_calls(refusal, subject if operation == "publish" else None)
+                else refusal
+            )
         if isinstance(error, ssl.SSLCertVerificationError):
-            is_out_of_date = error.verify_code in OUT_OF_DATE
+            is_out_of_date = error.verify_code in CERTIFICATE_DATE_ERRORS
             reason = Reason.BUS_CERTIFICATE_EXPIRED if is_out_of_date else Reason.BUS_UNTRUSTED
-            self.shut_out = BusError(reason, f"{error.verify_message}.")
+            self.connection_error = BusError(reason, f"{error.verify_message}.")
         elif isinstance(error, UnencryptedServerError):
-            self.shut_out = BusError(Reason.BUS_UNTRUSTED, f"{error}.")
-        elif UNKNOWN_NODE.search(text):
-            self.shut_out = BusError(
+            self.connection_error = BusError(Reason.BUS_UNTRUSTED, f"{error}.")
+        elif AUTH_FAILURE.search(text):
+            self.connection_error = BusError(
                 Reason.BUS_DENIED, "The server refuses this node: its key or credentials are not accepted."
             )
         else:
             return None
-        self._stop(self.shut_out)
+        self._fail_waiting_calls(self.connection_error)
         return None
 
-    def _stop(self, refusal: BusError, subject: str | None = None) -> bool:
+    def _fail_waiting_calls(self, refusal: BusError, subject: str | None = None) -> bool:
         """Fail the calls waiting on `subject`, or all calls if it is None. Return False if there were none."""
         affected = [
             stop

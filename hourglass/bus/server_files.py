@@ -16,24 +16,24 @@ from hourglass.bus.server_settings import (
     MONITORING_SETTING,
     USERS,
     key_setting,
-    links_of_leaf,
-    links_of_server,
-    own_settings,
+    render_leaf_links,
+    render_main_config,
+    render_server_links,
 )
-from hourglass.bus.server_users import has_more_accounts
+from hourglass.bus.server_users import has_new_accounts
 from hourglass.bus.tls_certificates import (
     IssuedCertificate,
-    certify_server,
-    ends_soon,
-    is_good_for,
+    expires_soon,
+    is_valid_for,
+    issue_server_certificate,
     new_authority,
 )
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import share_as
+from hourglass.secrets.files import copy_permissions
 
-OWN, AUTHORITY_KEY, SEED = "nats.conf", "authority.key", "bus.nk"
+MAIN_CONFIG, AUTHORITY_KEY, SEED = "nats.conf", "authority.key", "bus.nk"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class ServerFiles:
     """The files of all servers of a bus, under its folder."""
 
     folder: Path
-    place: Topology
+    topology: Topology
     now: datetime
     authority: str | None
     """The CA certificate that signed the server certificates. None if a single server uses a user-supplied certificate,
@@ -62,8 +62,8 @@ class ServerFiles:
         )
         if not certificate.exists() and not server_certificate.exists():
             issued = new_authority(now)
-            write(key, issued.key.decode(), secret=True)
-            write(certificate, issued.certificate.decode())
+            write_atomically(key, issued.key.decode(), secret=True)
+            write_atomically(certificate, issued.certificate.decode())
         if not certificate.exists() and (place.leaves or place.servers[0].name):
             detail = (
                 f"{server_certificate} is your own certificate, but linked servers need a shared CA: move "
@@ -80,27 +80,27 @@ class ServerFiles:
 
     def write_server(self, server: Server, users: str) -> bool:
         """Write the files of a standalone or clustered server. Return True if the server must be restarted."""
-        deployed_folder = self._there(server)
-        self._certify(server, in_cluster=bool(server.name))
+        deployed_folder = self._deployed_folder(server)
+        self._ensure_certificate(server, in_cluster=bool(server.name))
         return self._write(
             server,
-            own_settings(server, deployed_folder, stores=True),
-            links_of_server(server, self.place, deployed_folder),
+            render_main_config(server, deployed_folder, stores=True),
+            render_server_links(server, self.topology, deployed_folder),
             users,
         )
 
     def write_leaf(self, server: Server, users: str) -> bool:
         """Write the files of a site's leaf node. Return True if the leaf node must be restarted."""
-        deployed_folder = self._there(server)
-        self._certify(server, in_cluster=False)
+        deployed_folder = self._deployed_folder(server)
+        self._ensure_certificate(server, in_cluster=False)
         folder = folder_of(self.folder, server.name)
         if (folder / SEED).exists():
-            write(folder / LEAF_KEY, key_setting(read_seed(folder / SEED)), secret=True)
+            write_atomically(folder / LEAF_KEY, key_setting(read_seed(folder / SEED)), secret=True)
             (folder / SEED).unlink()
         return self._write(
             server,
-            own_settings(server, deployed_folder, stores=False),
-            links_of_leaf(server, self.place, deployed_folder),
+            render_main_config(server, deployed_folder, stores=False),
+            render_leaf_links(server, self.topology, deployed_folder),
             users,
         )
 
@@ -115,33 +115,35 @@ class ServerFiles:
                 "certificates."
             )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
-        for server in self.place.servers:
-            self._sign(server, in_cluster=bool(server.name))
-        for leaf in self.place.leaves:
-            self._sign(leaf.server, in_cluster=False)
+        for server in self.topology.servers:
+            self._issue_certificate(server, in_cluster=bool(server.name))
+        for leaf in self.topology.leaves:
+            self._issue_certificate(leaf.server, in_cluster=False)
         return self._certificates()
 
-    def ending(self) -> tuple[Path, ...]:
+    def expiring_certificates(self) -> tuple[Path, ...]:
         """Return the paths of the server certificates that expire soon. Empty for a user-supplied certificate."""
         return tuple(
-            path for path in self._certificates() if self.authority and ends_soon(path.read_bytes(), self.now)
+            path
+            for path in self._certificates()
+            if self.authority and expires_soon(path.read_bytes(), self.now)
         )
 
     def _certificates(self) -> tuple[Path, ...]:
-        servers = (*self.place.servers, *(leaf.server for leaf in self.place.leaves))
+        servers = (*self.topology.servers, *(leaf.server for leaf in self.topology.leaves))
         return tuple(folder_of(self.folder, server.name) / CERTIFICATE for server in servers)
 
-    def _there(self, server: Server) -> Path:
-        return (self.place.servers_in if server.name else None) or folder_of(self.folder, server.name)
+    def _deployed_folder(self, server: Server) -> Path:
+        return (self.topology.servers_in if server.name else None) or folder_of(self.folder, server.name)
 
-    def _certify(self, server: Server, *, in_cluster: bool) -> None:
+    def _ensure_certificate(self, server: Server, *, in_cluster: bool) -> None:
         folder = folder_of(self.folder, server.name)
         certificate = folder / CERTIFICATE
         if self.authority is not None and server.name:
-            write(folder / AUTHORITY, self.authority)
+            write_atomically(folder / AUTHORITY, self.authority)
         if self.authority is None:
             return
-        is_valid = certificate.exists() and is_good_for(certificate.read_bytes(), server.hosts, self.now)
+        is_valid = certificate.exists() and is_valid_for(certificate.read_bytes(), server.hosts, self.now)
         if self.authority_key is None:
             if not is_valid:
                 detail = (
@@ -149,40 +151,42 @@ class ServerFiles:
                     "run."
                 )
                 raise ConfigError(Reason.INVALID_CONFIG, detail)
-        elif not is_valid or ends_soon(certificate.read_bytes(), self.now):
-            self._sign(server, in_cluster=in_cluster)
+        elif not is_valid or expires_soon(certificate.read_bytes(), self.now):
+            self._issue_certificate(server, in_cluster=in_cluster)
 
-    def _sign(self, server: Server, *, in_cluster: bool) -> None:
+    def _issue_certificate(self, server: Server, *, in_cluster: bool) -> None:
         assert self.authority is not None
         assert self.authority_key is not None
         authority = IssuedCertificate(self.authority.encode(), self.authority_key)
-        issued = certify_server(authority, server.hosts, self.now, in_cluster=in_cluster)
+        issued = issue_server_certificate(authority, server.hosts, self.now, in_cluster=in_cluster)
         folder = folder_of(self.folder, server.name)
-        write(folder / KEY, issued.key.decode(), secret=True)
-        write(folder / CERTIFICATE, issued.certificate.decode())
+        write_atomically(folder / KEY, issued.key.decode(), secret=True)
+        write_atomically(folder / CERTIFICATE, issued.certificate.decode())
 
     def _write(self, server: Server, main_settings: str, links: str, users: str) -> bool:
         folder = folder_of(self.folder, server.name)
         links_file = folder / LINKS
-        needs_restart = links_file.exists() and _settings(links_file.read_text("utf-8")) != _settings(links)
-        write(links_file, links)
+        needs_restart = links_file.exists() and _without_comments(
+            links_file.read_text("utf-8")
+        ) != _without_comments(links)
+        write_atomically(links_file, links)
         if (folder / USERS).exists():
-            needs_restart |= has_more_accounts(users, (folder / USERS).read_text("utf-8"))
+            needs_restart |= has_new_accounts(users, (folder / USERS).read_text("utf-8"))
         # Keep users.conf private: a node's public key is part of the subjects on which the node receives messages.
-        write(folder / USERS, users, secret=True, like=folder / KEY)
-        if not (folder / OWN).exists():
-            write(folder / OWN, main_settings)
+        write_atomically(folder / USERS, users, secret=True, like=folder / KEY)
+        if not (folder / MAIN_CONFIG).exists():
+            write_atomically(folder / MAIN_CONFIG, main_settings)
         return needs_restart
 
 
-def _settings(text: str) -> list[str]:
+def _without_comments(text: str) -> list[str]:
     """Return the lines without comments, so that a changed comment does not require a restart."""
     return [line for line in text.splitlines() if line and not line.lstrip().startswith("#")]
 
 
 def has_monitoring_port(folder: Path, server: Server) -> bool:
     """Return True if the server's `nats.conf` opens a monitoring port. Files from earlier releases do not."""
-    main_settings = (folder_of(folder, server.name) / OWN).read_text("utf-8", "replace")
+    main_settings = (folder_of(folder, server.name) / MAIN_CONFIG).read_text("utf-8", "replace")
     return MONITORING_SETTING.search(main_settings) is not None
 
 
@@ -191,7 +195,7 @@ def folder_of(folder: Path, server: str) -> Path:
     return folder / "servers" / server if server else folder
 
 
-def write(path: Path, text: str, *, secret: bool = False, like: Path | None = None) -> None:
+def write_atomically(path: Path, text: str, *, secret: bool = False, like: Path | None = None) -> None:
     """Replace a file atomically, because a server may read it at any time.
 
     A secret file gets the owner and permissions of `like`, if given. Otherwise it keeps its previous owner and group,
@@ -203,8 +207,8 @@ def write(path: Path, text: str, *, secret: bool = False, like: Path | None = No
     temporary.touch(mode=0o600 if secret else 0o644, exist_ok=False)
     temporary.write_text(text, "utf-8")
     if secret and like is not None and like.exists():
-        share_as(temporary, like)
+        copy_permissions(temporary, like)
     elif secret and path.exists():
         with suppress(ConfigError):  # the old file belongs to another user
-            share_as(temporary, path, but=stat.S_IRWXO)
+            copy_permissions(temporary, path, but=stat.S_IRWXO)
     temporary.replace(path)

@@ -5,13 +5,13 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from hourglass.bus.permissions import ASKED, PASSED_ON
+from hourglass.bus.permissions import FORWARDED_JS_API_PREFIX, JS_API_PREFIX
 from hourglass.bus.topology import Server, Topology
 
 LINKS, USERS, LEAF_KEY = "links.conf", "users.conf", "key.conf"
 CERTIFICATE, KEY, AUTHORITY = "server.pem", "server.key", "authority.pem"
 
-OWN = """\
+MAIN_TEMPLATE = """\
 # `hourglass bus init` wrote this file once and never changes it: edit it as you like.
 pid_file: {pid_file}
 max_payload: 1048576
@@ -116,19 +116,19 @@ leafnodes {{
 """
 
 
-def own_settings(server: Server, there: Path, *, stores: bool) -> str:
+def render_main_config(server: Server, there: Path, *, stores: bool) -> str:
     """Render `nats.conf`, which the server's owner may edit. `there` is the folder where the files are deployed."""
-    return OWN.format(
+    return MAIN_TEMPLATE.format(
         pid_file=quote(there / "nats.pid"),
         monitoring="" if server.monitor_port is None else MONITORING.format(port=server.monitor_port),
         store=STORE.format(store=quote(there / "jetstream")) if stores else NO_STORE,
         links=LINKS,
         users=USERS,
-        **_proofs(there),
+        **_certificate_paths(there),
     )
 
 
-def links_of_server(server: Server, topology: Topology, there: Path) -> str:
+def render_server_links(server: Server, topology: Topology, there: Path) -> str:
     """Render `links.conf` for a standalone or clustered server."""
     text = _listen(server)
     if server.name:
@@ -141,21 +141,21 @@ def links_of_server(server: Server, topology: Topology, there: Path) -> str:
             advertised=quote(server.url(server.cluster_port).removeprefix("tls://")),
             routes=quote_list(others, "  "),
             authority=quote(there / AUTHORITY),
-            **_proofs(there),
+            **_certificate_paths(there),
         )
     if topology.leaves:
-        text += LEAVES.format(port=server.leaf_port, **_proofs(there))
+        text += LEAVES.format(port=server.leaf_port, **_certificate_paths(there))
     return text
 
 
-def links_of_leaf(server: Server, topology: Topology, there: Path) -> str:
+def render_leaf_links(server: Server, topology: Topology, there: Path) -> str:
     """Render `links.conf` for a site's leaf node."""
     return _listen(server) + REMOTES.format(
         name=quote(server.name),
         urls=quote_list([peer.url(peer.leaf_port) for peer in topology.servers], "      "),
         key=LEAF_KEY,
-        asked=ASKED,
-        passed=PASSED_ON,
+        asked=JS_API_PREFIX,
+        passed=FORWARDED_JS_API_PREFIX,
         authority=quote(there / AUTHORITY),
     )
 
@@ -170,7 +170,7 @@ def _listen(server: Server) -> str:
     return LISTEN.format(listen=quote(f"{address}:{server.port}"))
 
 
-def _proofs(there: Path) -> dict[str, str]:
+def _certificate_paths(there: Path) -> dict[str, str]:
     return {"certificate": quote(there / CERTIFICATE), "key": quote(there / KEY)}
 
 

@@ -14,7 +14,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from hourglass.bus.permissions import ASKED, PASSED_ON, Permissions, from_leaf, is_pull
+from hourglass.bus.permissions import (
+    FORWARDED_JS_API_PREFIX,
+    JS_API_PREFIX,
+    Permissions,
+    forwarded_subject,
+    is_pull,
+)
 from hourglass.bus.server_settings import quote, quote_list
 
 CLUSTER = """\
@@ -89,26 +95,26 @@ class Site:
     """The nodes that connect through the leaf node, by name."""
 
 
-def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> str:
+def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site]) -> str:
     """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name."""
-    guests = {name: _asking(user) for name, user in users.items() if user.is_guest}
-    subjects_by_account = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
+    guests = {name: _with_forwarded_subjects(user) for name, user in users.items() if user.is_guest}
+    subjects_by_account = {GUESTS: _unique_subjects(users[name].permissions.publish for name in guests)}
     subjects_by_account |= {
-        name: _all_of(user.permissions.publish for user in site.users.values())
+        name: _unique_subjects(user.permissions.publish for user in site.users.values())
         for name, site in sites.items()
     }
     accounts_by_subject = {
         subject: [
             name for name, account_subjects in subjects_by_account.items() if subject in account_subjects
         ]
-        for subject in _all_of(subjects_by_account.values())
+        for subject in _unique_subjects(subjects_by_account.values())
     }
     return CLUSTER.format(
         hosts=_users({name: user for name, user in users.items() if name not in guests}, "      "),
         exports="\n".join(_export(*entry) for entry in accounts_by_subject.items()),
         guests=_users(guests, "      "),
-        asked=ASKED,
-        passed=PASSED_ON,
+        asked=JS_API_PREFIX,
+        passed=FORWARDED_JS_API_PREFIX,
         imports="\n".join(map(_import, subjects_by_account[GUESTS])),
         sites="".join(
             SITE.format(
@@ -121,7 +127,7 @@ def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> st
     )
 
 
-def has_more_accounts(users: str, before: str) -> bool:
+def has_new_accounts(users: str, before: str) -> bool:
     """Return True if `users` defines an account that `before` lacks.
 
     This requires a restart: nats-server 2.15.1 drops the messages of an account added by a reload until the next
@@ -130,19 +136,21 @@ def has_more_accounts(users: str, before: str) -> bool:
     return not set(ACCOUNT.findall(users)) <= set(ACCOUNT.findall(before))
 
 
-def _all_of(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
+def _unique_subjects(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
     """Flatten the subject lists and remove duplicates, preserving order."""
     return tuple(dict.fromkeys(chain.from_iterable(subjects)))
 
 
-def users_of_leaf(users: Mapping[str, User]) -> str:
+def render_leaf_users(users: Mapping[str, User]) -> str:
     """Render `users.conf` for a leaf node, given the nodes that connect through it."""
-    return LEAF.format(users=_users({name: _asking(user) for name, user in users.items()}, "    "))
+    return LEAF.format(
+        users=_users({name: _with_forwarded_subjects(user) for name, user in users.items()}, "    ")
+    )
 
 
-def _asking(user: User) -> User:
+def _with_forwarded_subjects(user: User) -> User:
     """Return a copy of the user whose JetStream permissions use the forwarded subject prefix."""
-    publish = tuple(map(from_leaf, user.permissions.publish))
+    publish = tuple(map(forwarded_subject, user.permissions.publish))
     return replace(user, permissions=replace(user.permissions, publish=publish))
 
 
@@ -154,7 +162,7 @@ def _export(subject: str, account_names: Iterable[str]) -> str:
 
 def _import(subject: str) -> str:
     service = f"{{ account: HOURGLASS, subject: {quote(subject)} }}"
-    return f"      {{ service: {service}, to: {quote(from_leaf(subject))} }}"
+    return f"      {{ service: {service}, to: {quote(forwarded_subject(subject))} }}"
 
 
 def _users(users: Mapping[str, User], indent: str) -> str:

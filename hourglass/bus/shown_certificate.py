@@ -9,10 +9,10 @@ from hourglass.bus.topology import PORT
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
-ANSWER_S = 5.0
+HANDSHAKE_TIMEOUT_S = 5.0
 
 
-async def certificate_end(config: BusConfig) -> float | None:
+async def earliest_certificate_expiry(config: BusConfig) -> float | None:
     """Return the earliest Unix expiry time of the servers' certificates, or None if TLS is not configured.
 
     An established connection keeps its original certificate, so this function opens new connections. Raises BusError if
@@ -28,7 +28,7 @@ async def certificate_end(config: BusConfig) -> float | None:
         return None
     context = ssl.create_default_context() if tls is None else tls.context()
     handshake_first = tls is not None and tls.handshake_first
-    probes = (_shown(url.hostname or "", url.port or PORT, context, handshake_first) for url in urls)
+    probes = (_fetch_expiry(url.hostname or "", url.port or PORT, context, handshake_first) for url in urls)
     results = await asyncio.gather(*probes, return_exceptions=True)
     expiries = [result for result in results if isinstance(result, float)]
     if not expiries:
@@ -36,8 +36,8 @@ async def certificate_end(config: BusConfig) -> float | None:
     return min(expiries)
 
 
-async def _shown(host: str, port: int, context: ssl.SSLContext, handshake_first: bool) -> float:
-    async with asyncio.timeout(ANSWER_S):
+async def _fetch_expiry(host: str, port: int, context: ssl.SSLContext, handshake_first: bool) -> float:
+    async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
         reader, writer = await asyncio.open_connection(host, port, ssl=context if handshake_first else None)
         try:
             if not handshake_first:

@@ -17,7 +17,7 @@ from typing import Any
 from hourglass.bus.nats_client import Error, describe, reason_of
 from hourglass.bus.nats_consumer import DurableConsumer
 from hourglass.bus.nats_streams import REPLICAS
-from hourglass.bus.permissions import delete
+from hourglass.bus.permissions import stream_delete_subject
 from hourglass.common.logger import Logger
 from hourglass.reasons import Reason
 
@@ -29,11 +29,11 @@ MAX_STUCK_S = 600.0
 """Cap on the wait, which doubles after each ineffective replacement so that a node with a bad link cannot keep deleting
 the stream.
 """
-MAJORITY_S = 7.0
+MAJORITY_GRACE_S = 7.0
 """How long a majority of servers must have been back. Partitioned servers keep their logs and only need an election."""
-SILENCE_NS = 3_000_000_000
+FOLLOWER_TIMEOUT_NS = 3_000_000_000
 """A follower that is silent for this long counts as down. Followers contact the leader every second."""
-FIRST_AFFECTED = (2, 12)
+FIRST_AFFECTED_VERSION = (2, 12)
 """The first NATS version with this problem. Earlier versions elect a leader without help."""
 
 StreamState = Mapping[str, Any]
@@ -57,7 +57,9 @@ def _live_members(stream: StreamState) -> set[str]:
     cluster = stream.get("cluster", {})
     if not cluster.get("leader"):
         return set()
-    followers = (peer for peer in cluster.get("replicas", ()) if 0 < peer.get("active", 0) < SILENCE_NS)
+    followers = (
+        peer for peer in cluster.get("replicas", ()) if 0 < peer.get("active", 0) < FOLLOWER_TIMEOUT_NS
+    )
     return {cluster["leader"], *(peer["name"] for peer in followers)}
 
 
@@ -70,7 +72,7 @@ class RepairPolicy:
     _majority_since: float | None = None
     _wait_s: float = STUCK_S
 
-    def note_working(self) -> None:
+    def record_healthy(self) -> None:
         """Record that the stream has a leader and the consumer is receiving messages."""
         self._stuck_since, self._majority_since, self._wait_s = None, None, STUCK_S
 
@@ -96,20 +98,20 @@ class RepairPolicy:
             self._majority_since = now
         if stream is None or _members(stream) <= set().union(*map(_live_members, (stream, *on_disk))):
             return False
-        if now - self._stuck_since < self._wait_s or now - self._majority_since < MAJORITY_S:
+        if now - self._stuck_since < self._wait_s or now - self._majority_since < MAJORITY_GRACE_S:
             return False
         self._stuck_since, self._majority_since = None, None
         self._wait_s = min(2 * self._wait_s, MAX_STUCK_S)
         return True
 
 
-async def keep_repaired(consumer: DurableConsumer) -> None:
+async def run_stream_repair(consumer: DurableConsumer) -> None:
     """Watch the consumer's in-memory stream until cancelled, and replace it when it is stuck."""
     bus, policy = consumer.bus, RepairPolicy()
 
     async def state_of(name: str) -> StreamState | None:
         try:
-            return await bus.stream_seen(name, POLL_S)
+            return await bus.fetch_stream_info(name, POLL_S)
         except Error:
             return None
 
@@ -121,17 +123,17 @@ async def keep_repaired(consumer: DurableConsumer) -> None:
         await asyncio.sleep(POLL_S)
         stream = await state_of(consumer.stream)
         if stream is not None and not _can_get_stuck(stream):
-            policy.note_working()
+            policy.record_healthy()
             await asyncio.sleep(UNREPLICATED_POLL_S)
         # The consumer has a Raft group of its own, which may be leaderless while the stream is not.
         elif stream is not None and not is_leaderless(stream) and not consumer.is_unreachable:
-            policy.note_working()
+            policy.record_healthy()
             # A replacement may have been created without the missing server, which gets its replica once it is back.
             replicas = stream["config"]["num_replicas"]
             if replicas < (bus.streams.replicas or REPLICAS) and any(
                 len(_live_members(state)) > replicas for state in await states_on_disk()
             ):
-                await bus.try_making_streams()
+                await bus.try_recreate_streams()
         else:
             on_disk = await states_on_disk()
             if policy.should_replace(asyncio.get_running_loop().time(), stream, on_disk):
@@ -145,7 +147,7 @@ def _can_get_stuck(stream: StreamState) -> bool:
 async def _replace(consumer: DurableConsumer) -> None:
     bus = consumer.bus
     server = bus.client.connected_server_version
-    if (server.major, server.minor) < FIRST_AFFECTED:
+    if (server.major, server.minor) < FIRST_AFFECTED_VERSION:
         return
     log.warning(
         "replacing a stream that cannot elect a leader",
@@ -154,7 +156,7 @@ async def _replace(consumer: DurableConsumer) -> None:
         advice="Its stored messages are dropped and requested again. Start the bus server that is still down.",
     )
     try:
-        await bus.ask(delete(consumer.stream))
+        await bus.api_request(stream_delete_subject(consumer.stream))
     except Error as error:
         log.warning("the stream was not deleted", reason=reason_of(error).code, error=describe(error))
-    await bus.try_making_streams()
+    await bus.try_recreate_streams()

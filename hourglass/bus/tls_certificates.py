@@ -10,12 +10,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-AUTHORITY_LIFE = timedelta(days=3_650)
+CA_VALIDITY = timedelta(days=3_650)
 """Validity of the CA certificate. It is long because a new CA certificate must be copied to every node."""
-SERVER_LIFE = timedelta(days=365)
-RENEWAL = timedelta(days=60)
+SERVER_VALIDITY = timedelta(days=365)
+RENEWAL_WINDOW = timedelta(days=60)
 """The next run of `hourglass bus init` renews a certificate that expires within this time."""
-CLOCKS_APART = timedelta(hours=1)
+CLOCK_SKEW_ALLOWANCE = timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ def new_authority(now: datetime) -> IssuedCertificate:
         decipher_only=False,
     )
     certificate = (
-        _builder(name, name, key, now, AUTHORITY_LIFE)
+        _builder(name, name, key, now, CA_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .sign(key, hashes.SHA256())
@@ -50,7 +50,7 @@ def new_authority(now: datetime) -> IssuedCertificate:
     return _as_pem(certificate, key)
 
 
-def certify_server(
+def issue_server_certificate(
     authority: IssuedCertificate, hosts: Sequence[str], now: datetime, *, in_cluster: bool = False
 ) -> IssuedCertificate:
     """Issue a server certificate for these host names and IP addresses.
@@ -65,7 +65,7 @@ def certify_server(
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Hourglass bus")])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if in_cluster else [])]
     certificate = (
-        _builder(name, issuer.subject, key, now, SERVER_LIFE)
+        _builder(name, issuer.subject, key, now, SERVER_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.SubjectAlternativeName([_as_name(host) for host in hosts]), critical=False)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -77,19 +77,19 @@ def certify_server(
     return _as_pem(certificate, key)
 
 
-def is_good_for(certificate: bytes, hosts: Sequence[str], now: datetime) -> bool:
+def is_valid_for(certificate: bytes, hosts: Sequence[str], now: datetime) -> bool:
     """Return True if the certificate is unexpired and covers exactly these hosts."""
     found = x509.load_pem_x509_certificate(certificate)
     names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return set(names) == {_as_name(host) for host in hosts} and now < found.not_valid_after_utc
 
 
-def ends_soon(certificate: bytes, now: datetime) -> bool:
+def expires_soon(certificate: bytes, now: datetime) -> bool:
     """Return True if the certificate is due for renewal."""
-    return end_of(certificate) <= now + RENEWAL
+    return expiry_of(certificate) <= now + RENEWAL_WINDOW
 
 
-def end_of(certificate: bytes) -> datetime:
+def expiry_of(certificate: bytes) -> datetime:
     """Return the certificate's expiry time."""
     return x509.load_pem_x509_certificate(certificate).not_valid_after_utc
 
@@ -103,7 +103,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCKS_APART)
+        .not_valid_before(now - CLOCK_SKEW_ALLOWANCE)
         .not_valid_after(now + life)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )

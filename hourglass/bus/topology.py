@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PORT, CLUSTER_PORT, LEAF_PORT, MONITOR_PORT = 4222, 6222, 7422, 8222
-EVERYWHERE = "0.0.0.0"
+ALL_INTERFACES = "0.0.0.0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class Server:
     """The server's name. Required if there are several servers."""
     cluster_port: int = CLUSTER_PORT
     leaf_port: int = LEAF_PORT
-    listens_on: str = EVERYWHERE
+    listens_on: str = ALL_INTERFACES
     """The local address to bind. Default: all interfaces."""
     monitor_port: int | None = None
     """The loopback port that serves `/healthz`, or None to disable monitoring."""

@@ -30,7 +30,7 @@ class CerberusConfig(StrictModel):
 
     @field_validator("public_key")
     @classmethod
-    def _has_both_groups(cls, value: str) -> str:
+    def _check_public_key(cls, value: str) -> str:
         try:
             data = bytes.fromhex(value.removeprefix("0x"))
         except ValueError as error:
@@ -40,7 +40,7 @@ class CerberusConfig(StrictModel):
         return value
 
     @model_validator(mode="after")
-    def _means_one_transport(self) -> "CerberusConfig":
+    def _check_single_transport(self) -> "CerberusConfig":
         if self.plaintext and self.ca_file is not None:
             raise ValueError("set either plaintext or ca_file, not both")
         return self

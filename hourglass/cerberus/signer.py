@@ -16,11 +16,11 @@ from hourglass.bls.curve import G1_BYTES, Backend, G1Point, G2Point, compressed
 from hourglass.bls.signatures import PublicKey, verify
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
-from hourglass.certificate.certificates import is_one_key
+from hourglass.certificate.certificates import is_same_key
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, PointError, SignerError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_open, read_sealed
+from hourglass.secrets.files import read_key_file, read_plaintext_secret
 from hourglass.secrets.redaction import truncate
 
 METHOD = "/signer.v1.Signer/SignGeneric"
@@ -35,9 +35,9 @@ OPTIONS = (
     # A separate channel, so that it never reuses a TLS session with other credentials.
     ("grpc.use_local_subchannel_pool", 1),
 )
-PROOF = bytes(keccak(b"Hourglass Workflow asks a remote signer for its first signature."))
+TEST_DIGEST = bytes(keccak(b"Hourglass Workflow asks a remote signer for its first signature."))
 """A test digest that is signed at startup. It cannot collide with a certificate digest."""
-SHOWN_CHARACTERS = 200
+MAX_LOGGED_CHARACTERS = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,21 +74,21 @@ class CerberusSigner:
         """The server's name for the key: its compressed G1 point in hexadecimal."""
         return compressed(self.public_key.g1).hex()
 
-    def prove(self) -> None:
+    def self_test(self) -> None:
         """Sign a harmless test digest to detect wrong settings at startup. Raises SignerError."""
-        self.sign(PROOF)
+        self.sign(TEST_DIGEST)
 
     def sign(self, digest: bytes) -> G1Point:
         """Return a verified signature. Raises SignerError(SIGNER_UNREACHABLE | SIGNER_REFUSED | SIGNER_FALSE)."""
         request = SignGenericRequest(public_key_g1=self.key_id, data=digest, password=self._password)
-        signature = self._understood(self._ask(request.SerializeToString()))
+        signature = self._parse_signature(self._send_request(request.SerializeToString()))
         if not verify(self.public_key.g2, digest, signature, self.backend):
             raise self._error(
                 Reason.SIGNER_FALSE, "the returned signature does not verify under the configured public key"
             )
         return signature
 
-    def _ask(self, request: bytes) -> bytes:
+    def _send_request(self, request: bytes) -> bytes:
         call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(METHOD)
         metadata = (("authorization", self._api_key),) if self._api_key else ()
         try:
@@ -96,9 +96,11 @@ class CerberusSigner:
         except grpc.RpcError as error:
             # Do not chain the gRPC error: it contains the server's unredacted message.
             reason = Reason.SIGNER_UNREACHABLE if error.code() in UNREACHABLE else Reason.SIGNER_REFUSED
-            raise self._error(reason, f"{error.code().name}, {self._shown(error.details() or '')}") from None
+            raise self._error(
+                reason, f"{error.code().name}, {self._sanitize(error.details() or '')}"
+            ) from None
 
-    def _understood(self, response: bytes) -> G1Point:
+    def _parse_signature(self, response: bytes) -> G1Point:
         try:
             signature = SignGenericResponse.FromString(response).signature
             return G1Point.from_bytes(signature)
@@ -113,24 +115,25 @@ class CerberusSigner:
     def _error(self, reason: Reason, problem: str) -> SignerError:
         return SignerError(reason, f"Cerberus at {self.address}, key {self.key_id}: {problem}.")
 
-    def _shown(self, text: str) -> str:
+    def _sanitize(self, text: str) -> str:
         """Sanitize a server message for logs: truncate it, and remove credentials and unprintable characters."""
         for secret in (self._api_key, self._password):
             text = text.replace(secret, "…") if secret else text
         return "".join(
-            character if character.isprintable() else " " for character in truncate(text, SHOWN_CHARACTERS)
+            character if character.isprintable() else " "
+            for character in truncate(text, MAX_LOGGED_CHARACTERS)
         )
 
 
 def _channel(config: CerberusConfig) -> grpc.Channel:
     if config.plaintext:
         return grpc.insecure_channel(config.address, OPTIONS)
-    roots = read_sealed(config.ca_file) if config.ca_file is not None else None
+    roots = read_key_file(config.ca_file) if config.ca_file is not None else None
     return grpc.secure_channel(config.address, grpc.ssl_channel_credentials(roots), OPTIONS)
 
 
 def _secret(path: Path | None) -> str:
-    return "" if path is None else read_open(path)
+    return "" if path is None else read_plaintext_secret(path)
 
 
 def _public_key(text: str, backend: Backend) -> PublicKey:
@@ -141,7 +144,7 @@ def _public_key(text: str, backend: Backend) -> PublicKey:
         raise ConfigError(
             Reason.KEY_UNUSABLE, f"The configured public key is invalid. {error.detail}"
         ) from error
-    if not is_one_key(key.g1, key.g2, backend):
+    if not is_same_key(key.g1, key.g2, backend):
         raise ConfigError(
             Reason.KEY_UNUSABLE, "The configured public key's G1 and G2 points belong to different keys."
         )

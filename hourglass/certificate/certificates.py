@@ -36,7 +36,7 @@ class NonSignerWitness:
     operator_info: OperatorInfo
 
 
-UNSAID = OperatorInfo(G1Point(0, 0), ())
+CACHED_OPERATOR_INFO = OperatorInfo(G1Point(0, 0), ())
 """Placeholder info for a non-signer that the verifier has cached."""
 
 
@@ -56,14 +56,14 @@ class Certificate:
         return self.signature.to_bytes()
 
     @property
-    def absent(self) -> frozenset[int]:
+    def non_signer_indices(self) -> frozenset[int]:
         """The indices of the operators that did not sign."""
         return frozenset(witness.operator_index for witness in self.non_signer_witnesses)
 
     def without_proofs_of(self, stored: Container[int]) -> "Certificate":
         """Return a shorter copy without the Merkle proofs of the non-signers that the verifier has cached."""
         witnesses = tuple(
-            NonSignerWitness(witness.operator_index, b"", UNSAID)
+            NonSignerWitness(witness.operator_index, b"", CACHED_OPERATOR_INFO)
             if witness.operator_index in stored
             else witness
             for witness in self.non_signer_witnesses
@@ -163,7 +163,7 @@ def verify_certificate(
         return signed
     if not (
         verify(certificate.apk, digest, certificate.signature, backend)
-        and is_one_key(signer_key, certificate.apk, backend)
+        and is_same_key(signer_key, certificate.apk, backend)
     ):
         raise _rejected("VerificationFailed")
     return signed
@@ -206,7 +206,7 @@ def _check_points(certificate: Certificate, backend: Backend) -> None:
             raise _rejected("VerificationFailed") from error
 
 
-def is_one_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
+def is_same_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
     """Return True if both points belong to the same secret key. The contract folds this into its gamma check."""
     return backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
 

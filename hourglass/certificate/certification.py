@@ -30,7 +30,7 @@ AnyCertificate = Certificate | EcdsaCertificate
 Signature = G1Point | bytes
 """A signature as returned by `read_signature`: a point for BN254, or 65 bytes for ECDSA."""
 
-Unchecked = tuple[OperatorTable, MessageHash, Mapping[Address, Signature]]
+UnverifiedSignatures = tuple[OperatorTable, MessageHash, Mapping[Address, Signature]]
 """Unverified BN254 signatures by operator, with their operator table and message hash."""
 
 Entropy = Callable[[int], bytes]
@@ -57,7 +57,7 @@ def read_signature(table: AnyTable, data: bytes) -> Signature:
             assert_never(table)
 
 
-def key_in(table: AnyTable, member: Address) -> bytes:
+def registered_key(table: AnyTable, member: Address) -> bytes:
     """Return a member's registered public key: a 64-byte G1 point, or the address of a secp256k1 key.
 
     Raises KeyError for an operator that is not in the table.
@@ -94,7 +94,7 @@ def certify_or_blame(
             if verify(certificate.apk, digest, certificate.signature, backend):
                 return certificate
             operators = tuple(points)
-            bad = invalid_among(table, digest, tuple(points.items()), backend, entropy)
+            bad = find_invalid_signatures(table, digest, tuple(points.items()), backend, entropy)
             return BadSignatures(tuple(operators[index] for index in bad))
         case EcdsaOperatorTable():
             raw = {
@@ -103,7 +103,7 @@ def certify_or_blame(
                 if isinstance(signature, bytes)
             }
             signers = tuple(raw)
-            invalid = invalid_among(table, digest, tuple(raw.items()), backend, entropy)
+            invalid = find_invalid_signatures(table, digest, tuple(raw.items()), backend, entropy)
             if invalid:
                 return BadSignatures(tuple(signers[index] for index in invalid))
             return certify_ecdsa(table, message_hash, raw)
@@ -111,8 +111,8 @@ def certify_or_blame(
             assert_never(table)
 
 
-def certify_together(
-    signed: Sequence[Unchecked], backend: Backend, entropy: bytes
+def certify_batch(
+    signed: Sequence[UnverifiedSignatures], backend: Backend, entropy: bytes
 ) -> tuple[Certificate, ...] | None:
     """Build and batch-verify several BN254 certificates. Return None if any signature is invalid.
 
@@ -139,7 +139,7 @@ def certify_together(
     return tuple(certificate for _, certificate in certificates) if are_valid else None
 
 
-def invalid_among(
+def find_invalid_signatures(
     table: AnyTable,
     digest: Digest,
     signatures: Sequence[tuple[Address, Signature]],
@@ -191,7 +191,7 @@ def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Addres
     """Return the operators that signed a certificate, which must have passed `verify_any`."""
     match table, certificate:
         case OperatorTable(), Certificate():
-            non_signers = certificate.absent
+            non_signers = certificate.non_signer_indices
             return frozenset(
                 operator.address for index, operator in enumerate(table.operators) if index not in non_signers
             )

@@ -422,7 +422,7 @@ def definition_hash(definition: WorkflowDefinition) -> bytes:
     """
     types = ["string", PHASE_DEFINITION_ABI + "[]"]
     values: list[object] = [definition.name, [phase_definition_tuple(phase) for phase in definition.phases]]
-    if not definition.is_plain:
+    if not definition.has_default_options:
         types += [PHASE_OPTIONS_ABI + "[]", "uint32"]
         values += [
             [phase_options_tuple(phase.options) for phase in definition.phases],

@@ -15,7 +15,7 @@ from typing import assert_never
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import verify
-from hourglass.certificate.certificates import is_one_key
+from hourglass.certificate.certificates import is_same_key
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import certificate_digest, ecdsa_certificate_digest, message_hash
 from hourglass.certificate.ecdsa import recover_signer
@@ -46,7 +46,7 @@ class KeyMembership:
     root: bytes
     """`operatorInfoTreeRoot` of the table, as the verifier holds it for the statement's reference timestamp."""
 
-    def holds(self, key: G1Point) -> bool:
+    def proves(self, key: G1Point) -> bool:
         """Return True if the Merkle proof leads from this key's leaf to the root."""
         return proven_root(OperatorInfo(key, self.weights).leaf(), self.index, self.proof) == self.root
 
@@ -122,7 +122,7 @@ class Equivocation:
             self._check_rounds_conflict()
         first_digest, second_digest = self.digests
         if first_digest == second_digest:
-            raise _void(
+            raise _invalid_evidence(
                 "Both statements have the same digest. Signing the same result twice is not misbehaviour."
             )
         self._check_statement("first", self.first, first_digest, backend)
@@ -131,32 +131,34 @@ class Equivocation:
     def _check_rounds_conflict(self) -> None:
         slot, other, first, second = self.slot, self.second_slot, self.first, self.second
         if slot.kind is not ContractKind.PHASE:
-            raise _void(f"A {slot.kind.value} has only one round.")
+            raise _invalid_evidence(f"A {slot.kind.value} has only one round.")
         if slot == other:
-            raise _void(f"Evidence across rounds needs two rounds, but both are {slot.round}.")
+            raise _invalid_evidence(f"Evidence across rounds needs two rounds, but both are {slot.round}.")
         if not (shares_result(slot) and shares_result(other)):
-            raise _void(f"An operator may sign different results in rounds {slot.round} and {other.round}.")
+            raise _invalid_evidence(
+                f"An operator may sign different results in rounds {slot.round} and {other.round}."
+            )
         if (first.inputs_hash, first.reference_timestamp) != (second.inputs_hash, second.reference_timestamp):
-            raise _void(
+            raise _invalid_evidence(
                 "The statements have different inputs or operator tables, so their results may differ."
             )
         if first.result == second.result:
-            raise _void(
+            raise _invalid_evidence(
                 "Both statements have the same result. Signing one result in two rounds is not misbehaviour."
             )
 
     def _check_statement(self, name: str, statement: Statement, digest: Digest, backend: Backend) -> None:
         match self.key:
             case Bn254Key(g1, g2):
-                if not _signed(g1, g2, digest, statement.signature, backend):
-                    raise _void(f"The {name} signature was not made with this key.")
-                if statement.membership is None or not statement.membership.holds(g1):
-                    raise _void(
+                if not _is_valid_signature(g1, g2, digest, statement.signature, backend):
+                    raise _invalid_evidence(f"The {name} signature was not made with this key.")
+                if statement.membership is None or not statement.membership.proves(g1):
+                    raise _invalid_evidence(
                         f"The {name} statement does not prove that the key was in the operator table."
                     )
             case EcdsaKey(address, _):
                 if recover_signer(digest, statement.signature) != address:
-                    raise _void(f"The {name} signature was not made with this key.")
+                    raise _invalid_evidence(f"The {name} signature was not made with this key.")
             case _:
                 assert_never(self.key)
 
@@ -201,7 +203,7 @@ def key_of(table: AnyTable, operator: Address) -> Key:
             assert_never(table)
 
 
-def _signed(g1: G1Point, g2: G2Point, digest: bytes, signature: bytes, backend: Backend) -> bool:
+def _is_valid_signature(g1: G1Point, g2: G2Point, digest: bytes, signature: bytes, backend: Backend) -> bool:
     """Return True if the signature is valid and the G1 and G2 points belong to the same key."""
     try:
         point = G1Point.from_bytes(signature)
@@ -209,8 +211,8 @@ def _signed(g1: G1Point, g2: G2Point, digest: bytes, signature: bytes, backend: 
         g2.check(backend)
     except PointError:
         return False
-    return is_one_key(g1, g2, backend) and verify(g2, digest, point, backend)
+    return is_same_key(g1, g2, backend) and verify(g2, digest, point, backend)
 
 
-def _void(detail: str) -> RefusedError:
+def _invalid_evidence(detail: str) -> RefusedError:
     return RefusedError(Reason.EVIDENCE_VOID, detail)

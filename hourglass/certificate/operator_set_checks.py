@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
-from hourglass.workflow.critical_path import latest_spans
+from hourglass.workflow.critical_path import worst_case_windows
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import (
@@ -28,11 +28,11 @@ from hourglass.workflow.trigger_encoding import decode
 
 MAX_SERIES_SIGNATURES = 13_000
 """The maximum number of ECDSA signatures in a series. They cannot be aggregated and must fit in one 1 MB message."""
-MAX_PROVEN_ABSENT = 150
+MAX_NON_SIGNERS = 150
 """The maximum number of non-signers in a BLS certificate. Each costs about 105,000 of a transaction's 2²⁴ gas."""
 MAX_ECDSA_SIGNERS = 130
 """The maximum size of an ECDSA set. The verifier scans all members per signer, so larger sets exceed the gas limit."""
-MAX_CLOCK = 2**32 - 1
+MAX_TIMESTAMP = 2**32 - 1
 """The largest uint32 timestamp. EigenLayer's verifiers reject every certificate for a table that expires later."""
 
 
@@ -76,17 +76,17 @@ def table_lifetime(staleness_s: int, max_table_age_s: int) -> int:
     return min((limit for limit in (staleness_s, max_table_age_s) if limit), default=0)
 
 
-def least_operators(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:
+def min_quorum_size(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:
     """Return the minimum number of operators whose stake meets the threshold.
 
     The result is exact for a single stake weight type. For several types it is a lower bound: the count for the most
     demanding type.
     """
     columns = list(zip(*weights, strict=True))
-    return max(1, *(_least_in(column, threshold) for column in columns))
+    return max(1, *(_min_signers(column, threshold) for column in columns))
 
 
-def _least_in(column: Sequence[int], threshold: BasisPoints) -> int:
+def _min_signers(column: Sequence[int], threshold: BasisPoints) -> int:
     total, signed = sum(column), 0
     for count, weight in enumerate(sorted(column, reverse=True), start=1):
         signed += weight
@@ -95,7 +95,7 @@ def _least_in(column: Sequence[int], threshold: BasisPoints) -> int:
     return len(column)
 
 
-def indispensable(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> tuple[int, ...]:
+def indispensable_operators(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> tuple[int, ...]:
     """Return the indices of the operators without whom the threshold cannot be met."""
     totals = [StakeWeight(sum(column)) for column in zip(*weights, strict=True)]
 
@@ -112,26 +112,26 @@ def check_operator_sets(
     definition: WorkflowDefinition, states: Sequence[OperatorSetState], now: ChainTime
 ) -> tuple[Finding, ...]:
     """Return the findings for every phase. `states[i]` is the state of phase i's operator set."""
-    spans, first = latest_spans(definition), definition.first_phases
+    spans, first = worst_case_windows(definition), definition.first_phases
     findings: list[Finding] = []
     for number, (phase, state, span) in enumerate(zip(definition.phases, states, spans, strict=True)):
         index = PhaseIndex(number)
         phase_findings = (
-            *_table(state),
-            *_stake(phase, state),
-            *_freshness(phase, state, now, index in first, span.ends_s),
-            *_renewal(phase, state),
-            *_keys_end(state, now),
-            *_operators(phase, state),
-            *_waits_too_long(phase, now, span.ends_s),
-            *_series_too_large(phase, state),
-            *_certificate_too_large(phase, state),
+            *_check_table(state),
+            *_check_stake(phase, state),
+            *_check_freshness(phase, state, now, index in first, span.ends_s),
+            *_check_renewal(phase, state),
+            *_check_key_cutoff(state, now),
+            *_check_stake_distribution(phase, state),
+            *_check_time_condition(phase, now, span.ends_s),
+            *_check_series_size(phase, state),
+            *_check_certificate_size(phase, state),
         )
         findings += [replace(finding, phase=index) for finding in phase_findings]
     return tuple(findings)
 
 
-def _table(state: OperatorSetState) -> Iterator[Finding]:
+def _check_table(state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None:
         yield Finding(
             Severity.ERROR,
@@ -148,7 +148,7 @@ def _table(state: OperatorSetState) -> Iterator[Finding]:
         )
 
 
-def _stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+def _check_stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None:
         return
     total = state.total_weights[0] if state.total_weights else 0
@@ -170,7 +170,7 @@ def _stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]
         )
 
 
-def _freshness(
+def _check_freshness(
     phase: PhaseDefinition, state: OperatorSetState, now: ChainTime, starts_at_once: bool, ends_s: int
 ) -> Iterator[Finding]:
     limit_s, fresh_until = state.lifetime_s, state.fresh_until
@@ -181,7 +181,7 @@ def _freshness(
             f"The phase's timeout of {phase.timeout_s} s exceeds the {limit_s} s for which its operator tables stay "
             "valid.",
         )
-    elif state.reference_timestamp and state.reference_timestamp + state.max_staleness_s > MAX_CLOCK:
+    elif state.reference_timestamp and state.reference_timestamp + state.max_staleness_s > MAX_TIMESTAMP:
         yield Finding(
             Severity.ERROR,
             "staleness_overflows",
@@ -212,7 +212,7 @@ def _freshness(
         )
 
 
-def _renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+def _check_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     """Report periods before each table update in which the current table would expire before the phase's deadline."""
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
@@ -237,7 +237,7 @@ def _hours(seconds: int) -> str:
     return f"{seconds / 3_600:.4g} h"
 
 
-def _keys_end(state: OperatorSetState, now: ChainTime) -> Iterator[Finding]:
+def _check_key_cutoff(state: OperatorSetState, now: ChainTime) -> Iterator[Finding]:
     if state.keys_end is None:
         return
     if now > state.keys_end:
@@ -255,7 +255,7 @@ def _keys_end(state: OperatorSetState, now: ChainTime) -> Iterator[Finding]:
         )
 
 
-def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+def _check_stake_distribution(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None or not state.total_weights or not state.total_weights[0]:
         return
     if state.table is None:
@@ -266,7 +266,7 @@ def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Find
         )
         return
     weights = [operator.weights for operator in state.table.operators]
-    minimum = least_operators(weights, phase.consensus_threshold)
+    minimum = min_quorum_size(weights, phase.consensus_threshold)
     at_least = "at least " if len(weights[0]) > 1 else ""
     yield Finding(
         Severity.FINE,
@@ -275,7 +275,7 @@ def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Find
     )
     if minimum == 1 and len(weights) > 1 and phase.consensus_threshold:
         yield Finding(Severity.WARNING, "one_decides", "One operator's stake alone meets the threshold.")
-    if len(needed := indispensable(weights, phase.consensus_threshold)):
+    if len(needed := indispensable_operators(weights, phase.consensus_threshold)):
         addresses = ", ".join(str(state.table.operators[index].address) for index in needed)
         yield Finding(
             Severity.WARNING,
@@ -284,7 +284,7 @@ def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Find
         )
 
 
-def _waits_too_long(phase: PhaseDefinition, now: ChainTime, ends_s: int) -> Iterator[Finding]:
+def _check_time_condition(phase: PhaseDefinition, now: ChainTime, ends_s: int) -> Iterator[Finding]:
     """Warn if the condition's time is later than the phase's last possible deadline."""
     if not phase.trigger_condition:
         return
@@ -298,7 +298,7 @@ def _waits_too_long(phase: PhaseDefinition, now: ChainTime, ends_s: int) -> Iter
             )
 
 
-def _series_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+def _check_series_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if not PLANS[phase.phase_type].ticks or state.table is None:
         return
     schedule, operators = tick_schedule_of(phase.metadata, 0, phase.timeout_s), len(state.table.operators)
@@ -312,7 +312,7 @@ def _series_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterat
         )
 
 
-def _certificate_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+def _check_certificate_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.table is None or not state.total_weights[0]:
         return
     weights = [operator.weights for operator in state.table.operators]
@@ -324,10 +324,10 @@ def _certificate_too_large(phase: PhaseDefinition, state: OperatorSetState) -> I
                 f"{len(weights)} operators sign with ECDSA keys. With more than {MAX_ECDSA_SIGNERS}, EigenLayer's "
                 "verifier needs more gas than a transaction may use. Use BLS keys.",
             )
-    elif len(weights) - least_operators(weights, phase.consensus_threshold) > MAX_PROVEN_ABSENT:
+    elif len(weights) - min_quorum_size(weights, phase.consensus_threshold) > MAX_NON_SIGNERS:
         yield Finding(
             Severity.WARNING,
             "certificate_too_large",
-            f"If more than {MAX_PROVEN_ABSENT} of {len(weights)} operators are absent, the proof needs more gas "
+            f"If more than {MAX_NON_SIGNERS} of {len(weights)} operators are absent, the proof needs more gas "
             "than a transaction may use, however small their stake. Remove inactive operators from the set.",
         )

@@ -23,15 +23,15 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 MAX_TASK_BYTES = 131_072
 """Size limit of a task's payload and result. Each is sent in one transaction, and mempools relay at most 128 KiB."""
-MOST_ATTEMPTS = 255
+MAX_ATTEMPT_NUMBER = 255
 """The largest attempt number (a uint8 on-chain). Reference timestamps, which report slots use, are always larger."""
 
 
-OBSERVED_AHEAD = Tick(2**32 - 1)
+SPECULATIVE_OBSERVATION_TICK = Tick(2**32 - 1)
 """The tick value for speculative observations of a whole phase. Using a separate slot keeps the phase's regular slot
 free if the speculation is discarded.
 """
@@ -39,7 +39,7 @@ free if the speculation is discarded.
 
 def tick_of(slot: "ObservationSlot | Slot") -> Tick:
     """Return the slot's tick, or 0 for a whole phase, including a speculatively observed one."""
-    return Tick(0) if slot.tick == OBSERVED_AHEAD else slot.tick
+    return Tick(0) if slot.tick == SPECULATIVE_OBSERVATION_TICK else slot.tick
 
 
 class ContractKind(StrEnum):
@@ -65,7 +65,7 @@ class ContractKind(StrEnum):
     @classmethod
     def of_attempt(cls, attempt: int) -> "ContractKind":
         """Infer the kind from a slot's attempt field: 0 for a task, 1 to 255 for a phase, and higher for a report."""
-        if attempt > MOST_ATTEMPTS:
+        if attempt > MAX_ATTEMPT_NUMBER:
             return cls.REPORT
         return cls.PHASE if attempt else cls.TASK
 
@@ -133,7 +133,7 @@ def shares_result(slot: Slot) -> bool:
     phase. The rule ignores the phase's type, which is not signed and which a signer cannot verify. `EquivocationJudge`
     has the same rule.
     """
-    return slot.tick != 0 or slot.round == 0 or slot.round >= FIRST_ROUND_AHEAD
+    return slot.tick != 0 or slot.round == 0 or slot.round >= FIRST_SPECULATIVE_ROUND
 
 
 def phase_slot(chain_id: ChainId, state_machine: Address, started: PhaseStarted) -> ObservationSlot:

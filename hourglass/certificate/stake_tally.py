@@ -11,7 +11,7 @@ from enum import Enum
 from hourglass.certificate.certification import AnyTable, Signature
 from hourglass.workflow.identifiers import Address, BasisPoints, Digest, StakeWeight
 
-FULL = 10_000
+FULL_BASIS_POINTS = 10_000
 """100 % in basis points."""
 MAX_ROUNDS_PER_OPERATOR = 4
 """The number of an operator's latest rounds that are kept: an older round without a quorum will not reach one."""
@@ -24,18 +24,18 @@ def quorum_reached(
 ) -> bool:
     """Return True if the signed stake meets the threshold for every weight type and is positive for the first."""
     return any(signed[:1]) and all(
-        signed_weight * FULL >= threshold * total_weight
+        signed_weight * FULL_BASIS_POINTS >= threshold * total_weight
         for signed_weight, total_weight in zip(signed, total, strict=True)
     )
 
 
 def missing_stake(signed: StakeWeight, total: StakeWeight, threshold: BasisPoints) -> StakeWeight:
     """Return the additional stake needed to meet the threshold for one weight type, or 0 if it is met."""
-    needed = -(-threshold * total // FULL)
+    needed = -(-threshold * total // FULL_BASIS_POINTS)
     return StakeWeight(max(0, needed - signed))
 
 
-def without_spoilers(
+def exclude_faulty_signers(
     signatures: Mapping[Address, Signature],
     spoilers: Set[Address],
     table: AnyTable,
@@ -72,7 +72,7 @@ class Tally:
     late: dict[Address, Signature] = field(default_factory=dict)
     """Late signatures of the frozen digest: they add no stake but can shrink the certificate."""
     _signatures: dict[Digest, dict[Address, Signature]] = field(default_factory=dict)
-    _answers: dict[Address, dict[Digest, int]] = field(default_factory=dict)
+    _rounds_by_operator: dict[Address, dict[Digest, int]] = field(default_factory=dict)
     """The digests that each operator signed, and the round of each."""
     _answered: set[Address] = field(default_factory=set)
     """Operators with at least one counted signature."""
@@ -82,7 +82,7 @@ class Tally:
         """Add a signature to the tally. Digests in different rounds do not conflict."""
         if self.table.index_of(operator) is None:
             return TallyOutcome.NOT_A_MEMBER
-        rounds_by_digest = self._answers.setdefault(operator, {})
+        rounds_by_digest = self._rounds_by_operator.setdefault(operator, {})
         if digest in rounds_by_digest:
             return TallyOutcome.DUPLICATE
         if self.frozen is not None:
@@ -95,12 +95,12 @@ class Tally:
         rounds_by_digest[digest] = round
         self._answered.add(operator)
         self._signatures.setdefault(digest, {})[operator] = signature
-        self._weigh(operator, digest, 1)
+        self._adjust_stake(operator, digest, 1)
         return TallyOutcome.CONFLICTING if conflicting else TallyOutcome.COUNTED
 
     def _has_room(self, operator: Address, round: int) -> bool:
         """Return True if the operator may add a digest in this round, evicting its oldest round if necessary."""
-        rounds_by_digest = self._answers[operator]
+        rounds_by_digest = self._rounds_by_operator[operator]
         rounds = sorted(set(rounds_by_digest.values()))
         if round in rounds:
             return (
@@ -121,12 +121,12 @@ class Tally:
         """Remove a signature that turned out to be invalid."""
         if digest == self.frozen:
             self.late.pop(operator, None)
-        if self._answers.get(operator, {}).pop(digest, None) is None:
+        if self._rounds_by_operator.get(operator, {}).pop(digest, None) is None:
             return
-        if not self._answers[operator]:
+        if not self._rounds_by_operator[operator]:
             self._answered.discard(operator)
         del self._signatures[digest][operator]
-        self._weigh(operator, digest, -1)
+        self._adjust_stake(operator, digest, -1)
         if not self._signatures[digest]:
             del self._signatures[digest], self._stake[digest]
 
@@ -143,9 +143,9 @@ class Tally:
         ]
         return max(reached, key=lambda digest: (self.stake_of(digest), digest), default=None)
 
-    def contradicted(self, operator: Address, digest: Digest, round: int) -> tuple[Digest, Signature] | None:
+    def find_conflict(self, operator: Address, digest: Digest, round: int) -> tuple[Digest, Signature] | None:
         """Return a conflicting digest that the operator signed in the same round, with its signature, or None."""
-        for other, signed_in in self._answers.get(operator, {}).items():
+        for other, signed_in in self._rounds_by_operator.get(operator, {}).items():
             if signed_in == round and other != digest:
                 return other, self._signatures[other][operator]
         return None
@@ -172,7 +172,7 @@ class Tally:
         """The operators with a signature that still counts."""
         return frozenset(self._answered)
 
-    def _weigh(self, operator: Address, digest: Digest, sign: int) -> None:
+    def _adjust_stake(self, operator: Address, digest: Digest, sign: int) -> None:
         weights = self.table.operator(operator).weights
         self._stake[digest] = tuple(
             StakeWeight(signed_weight + sign * weight)

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
 
 from hourglass.certificate.ecdsa import recover_signer
-from hourglass.workflow.approval_encoding import decode_contract_approval, normalized
+from hourglass.workflow.approval_encoding import decode_contract_approval, normalize_signature
 from hourglass.workflow.identifiers import Address, Digest
 
 MAX_CHECKS_PER_ACCOUNT = 4
@@ -24,7 +24,7 @@ async def verified_approvals(
     """
     valid: dict[Address, bytes] = {}
     checks = Counter[Address]()
-    for approval in sorted(dict.fromkeys(map(normalized, approvals)), key=len):
+    for approval in sorted(dict.fromkeys(map(normalize_signature, approvals)), key=len):
         decoded = decode_contract_approval(approval)
         signer = recover_signer(digest, approval) if decoded is None else decoded[0]
         if signer is None or signer not in listed or signer in valid:

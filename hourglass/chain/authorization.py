@@ -10,13 +10,18 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from hourglass.chain.port import Chain, ExecutionView
-from hourglass.chain.starting_event import found_on
+from hourglass.chain.starting_event import find_starting_event
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId
-from hourglass.workflow.starting_event import LOGGED_TOPICS, StartingEvent, event_in, is_result
+from hourglass.workflow.starting_event import (
+    LOGGED_TOPIC_COUNT,
+    StartingEvent,
+    decode_event_payload,
+    is_result,
+)
 
-MAX_CAUSES = 8
+MAX_UPSTREAM_DEPTH = 8
 """Maximum number of upstream executions to trace. Workflows can start each other in a cycle, so the trace needs a
 limit. Operators applied the same check before they certified each older execution.
 """
@@ -66,7 +71,7 @@ class Authorization:
         This is stricter than `acts_for`: a third party can make the creator's schedule start an execution for an
         event, and the schedule's daily limit does not apply to such starts.
         """
-        initiator, event = execution.initiator, event_in(execution.payload)
+        initiator, event = execution.initiator, decode_event_payload(execution.payload)
         if not await self.acts_for(creator, initiator):
             return False
         if initiator == creator or event is None or self.accounts is None:
@@ -89,21 +94,21 @@ class Authorization:
         any workflow downstream of it.
         """
         creators = [creator]
-        for _ in range(MAX_CAUSES):
+        for _ in range(MAX_UPSTREAM_DEPTH):
             if not is_result(event.topics):
                 return None
             upstream = await self.chain.beside(event.emitter).execution(ExecutionId(event.topics[1]))
             if upstream is None:
                 raise ChainError(Reason.ENDPOINT_LAGS, f"It lacks execution 0x{event.topics[1].hex()}.")
-            creators.append(Address(event.topics[LOGGED_TOPICS][-ADDRESS_BYTES:]))
+            creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
             if upstream.initiator in creators:
                 return None
             if not await self._acts_for_any(creators, upstream.initiator):
                 return upstream
-            starting_event = event_in(upstream.payload)
+            starting_event = decode_event_payload(upstream.payload)
             if starting_event is None:
                 return None
-            found = await found_on(self.chain, starting_event)
+            found = await find_starting_event(self.chain, starting_event)
             if found is None:
                 return upstream
             event, _block = found

@@ -54,9 +54,9 @@ class Span:
         return max(self.min_blocks, ceil(self.seconds / max(block_s, MIN_BLOCK_S)))
 
 
-SETTLED = Span(128, SETTLED_DEPTH)
+SETTLED_SPAN = Span(128, SETTLED_DEPTH)
 """The deepest tolerated reorg: two Ethereum epochs, or the two minutes that Base takes to post a block to Ethereum."""
-REWIND = Span(512, MAX_REWIND_BLOCKS)
+MAX_REWIND_SPAN = Span(512, MAX_REWIND_BLOCKS)
 """The deepest reorg for which a watcher can undo events. After a deeper reorg it resynchronizes from the chain."""
 
 
@@ -66,7 +66,7 @@ def recent_block_s(blocks: Reversible[Block]) -> float:
     if len(latest) < 2:
         return 0.0
     # The median is not distorted by a temporary chain halt.
-    typical_s = median(_mean_s(older, newer) for newer, older in pairwise(latest))
+    typical_s = median(_mean_block_time_s(older, newer) for newer, older in pairwise(latest))
     if typical_s > 1:
         return typical_s
     newest = latest[0]
@@ -75,13 +75,13 @@ def recent_block_s(blocks: Reversible[Block]) -> float:
     )
     if newest.timestamp - oldest.timestamp < MIN_MEAN_WINDOW_S:
         return 0.0 if typical_s < 1 else typical_s
-    return min(1.0, _mean_s(oldest, newest))
+    return min(1.0, _mean_block_time_s(oldest, newest))
 
 
 async def measure_block_s(chain: Headers, head: Block) -> float:
     """Return the mean block time up to `head`, or 0 if unknown. Takes one request. Raises ChainError."""
     earlier = await chain.block(BlockNumber(max(1, head.number - SAMPLE_BLOCKS))) if head.number > 1 else None
-    return 0.0 if earlier is None else max(0.0, _mean_s(earlier, head))
+    return 0.0 if earlier is None else max(0.0, _mean_block_time_s(earlier, head))
 
 
 async def span_start(chain: Headers, head: Block, span: Span) -> BlockNumber:
@@ -103,7 +103,7 @@ async def first_block_since(chain: Headers, last: Block, timestamp: int, floor: 
         late, early = early, await require_block(chain, max(floor, early.number - step))
         # Search at most eight times deeper per step: endpoints prune old headers, and earlier blocks may have been
         # slower.
-        needed = (early.timestamp - timestamp + 1) / max(MIN_BLOCK_S, _mean_s(early, last))
+        needed = (early.timestamp - timestamp + 1) / max(MIN_BLOCK_S, _mean_block_time_s(early, last))
         step = min(8 * (last.number - early.number), max(1, ceil(needed)) + SAMPLE_BLOCKS // 10)
     guesses = 0
     while (blocks := late.number - early.number) > 1:
@@ -124,5 +124,5 @@ async def require_block(chain: Headers, number: int) -> Block:
     return block
 
 
-def _mean_s(older: Block, newer: Block) -> float:
+def _mean_block_time_s(older: Block, newer: Block) -> float:
     return (newer.timestamp - older.timestamp) / (newer.number - older.number)

@@ -28,7 +28,7 @@ def calldata(machine: Contract, call: Call) -> bytes:
     """Return the ABI-encoded function selector and arguments of a call."""
     match call:
         case RegisterWorkflow(definition, triggers):
-            return _registration(machine, definition, triggers)
+            return _registration_calldata(machine, definition, triggers)
         case StoreHashesOnly(workflow, phases):
             return machine.call("storeHashesOnly", workflow, sum(1 << index for index in phases))
         case ExecuteWorkflow(workflow, payload):
@@ -62,9 +62,11 @@ def batch_calldata(machine: Contract, calls: Sequence[bytes], gas_limits: Sequen
     return machine.call("batch", list(zip(gas_limits, calls, strict=True)))
 
 
-def _registration(machine: Contract, definition: WorkflowDefinition, triggers: Sequence[Address]) -> bytes:
+def _registration_calldata(
+    machine: Contract, definition: WorkflowDefinition, triggers: Sequence[Address]
+) -> bytes:
     phases = [phase_definition_tuple(phase) for phase in definition.phases]
-    if definition.is_plain:
+    if definition.has_default_options:
         return machine.call("registerWorkflow", definition.name, phases, triggers)
     options = [phase_options_tuple(phase.options) for phase in definition.phases]
     timeout = definition.execution_timeout_s

@@ -108,7 +108,7 @@ class SubmitPhaseResult(BaseCall):
     """
     place: int = field(default=0, compare=False, repr=False)
     """Sort key within a batch, so that a result comes after the results that start its phase."""
-    like: Hashable = field(default=None, compare=False, repr=False)
+    gas_profile_key: Hashable = field(default=None, compare=False, repr=False)
     """Key for reusing gas estimates: results with the same key and length use the same gas. None disables reuse."""
 
     @cached_property

@@ -13,14 +13,14 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
-from hourglass.chain.endpoints.new_blocks import Heads
-from hourglass.chain.endpoints.opening import heads_of, open_endpoints
-from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
+from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoints
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.event_reader import EventReader
 from hourglass.chain.port import Block
 from hourglass.chain.state_reader import StateReader
 from hourglass.chain.transactions.estimates import GasEstimates
-from hourglass.chain.transactions.raw_transactions import Submission
+from hourglass.chain.transactions.raw_transactions import TransactionSubmitter
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -38,14 +38,14 @@ class EvmChain:
     Implements `port.Chain`, and adds methods for reading other contracts on the same chain.
     """
 
-    rpc: Requests
+    rpc: RpcConnection
     """The RPC connection. Do not reassign it; use `dataclasses.replace` to get a client with another connection."""
     chain_id: ChainId
     state_machine: Address
     machine: Contract
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
-    heads: Heads = field(default_factory=Heads, init=False)
+    heads: HeadNotifier = field(default_factory=HeadNotifier, init=False)
     """Notifies watchers of new blocks."""
     max_lag: LagLimit = field(default_factory=LagLimit, init=False)
     """Maximum allowed lag of the endpoint's head block."""
@@ -75,7 +75,7 @@ class EvmChain:
         estimates = self._estimates = GasEstimates(calls)
         self.estimate_gas, self.batch = estimates.estimate_gas, estimates.batch
 
-        submission = self._submission = Submission(calls)
+        submission = self._submission = TransactionSubmitter(calls)
         self.next_nonce, self.mined_nonce = submission.next_nonce, submission.mined_nonce
         self.fees, self.new_slot_gas = submission.fees, submission.new_slot_gas
         self.send, self.calldata_of = submission.send, submission.calldata_of
@@ -102,14 +102,14 @@ class EvmChain:
             rpc = await open_endpoints(config, stack, monotonic=monotonic, votes_on_head=votes_on_head)
             calls = ContractCalls(rpc, ChainId(config.chain_id), address, machine)
             await calls.check_id()
-            await _check_machine(calls)
+            await _check_state_machine(calls)
             tables = None
             if config.eigenlayer is not None:
                 from hourglass.chain.tables.core_chain import configured_tables
 
                 tables = await configured_tables(config.eigenlayer, calls, config.request_timeout_s, stack)
             chain = cls(rpc, calls.chain_id, address, machine, tables)
-            chain.heads, chain.max_lag = heads_of(config), config.max_lag
+            chain.heads, chain.max_lag = create_head_notifier(config), config.max_lag
             stack.push_async_callback(chain.heads.close)
             yield chain
 
@@ -141,7 +141,7 @@ class EvmChain:
         """
         receipt = await self._submission.receipt(tx_hash)
         if receipt is not None and (receipt.reverted or not receipt.succeeded):
-            self._estimates.usual.forget()
+            self._estimates.cache.forget()
         return receipt
 
     def beside(self, state_machine: Address) -> "EvmChain":
@@ -151,7 +151,7 @@ class EvmChain:
         # The copy starts with empty caches, so data from the two contracts is never mixed.
         return replace(self, state_machine=state_machine)
 
-    async def contract_beside(self, name: str, address: str) -> Address:
+    async def companion_contract(self, name: str, address: str) -> Address:
         """Validate and return the address of a companion contract, such as `Deliveries` or `Schedules`.
 
         Raises ChainError(CONTRACT_MISSING) if the contract is missing or belongs to another state machine.
@@ -169,7 +169,7 @@ class EvmChain:
         return contract_address
 
 
-async def _check_machine(calls: ContractCalls) -> None:
+async def _check_state_machine(calls: ContractCalls) -> None:
     """Raise ChainError(CONTRACT_MISSING) unless the configured address is an initialized state machine.
 
     With the address of another contract, or of the implementation behind the proxy, a node would run but never receive

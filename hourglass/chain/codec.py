@@ -14,8 +14,8 @@ from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import WORD, decode_loosely, encode
 
 SELECTOR_BYTES = 4
-PANIC = bytes.fromhex("4e487b71")
-ERROR = bytes.fromhex("08c379a0")
+PANIC_SELECTOR = bytes.fromhex("4e487b71")
+ERROR_SELECTOR = bytes.fromhex("08c379a0")
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class _Event:
     """The field names, with indexed fields first."""
     indexed: tuple[str, ...]
     """The ABI types of the indexed fields."""
-    plain: tuple[str, ...]
+    non_indexed: tuple[str, ...]
     """The ABI types of the non-indexed fields."""
 
 
@@ -49,14 +49,14 @@ class Contract:
         self.constructor: tuple[str, ...] = ()
         """The ABI types of the constructor's arguments."""
         for entry in abi:
-            self._add(entry)
+            self._add_abi_entry(entry)
 
-    def _add(self, entry: dict[str, Any]) -> None:
-        inputs = tuple(_type(parameter) for parameter in entry.get("inputs", ()))
+    def _add_abi_entry(self, entry: dict[str, Any]) -> None:
+        inputs = tuple(_canonical_type(parameter) for parameter in entry.get("inputs", ()))
         signature = f"{entry.get('name')}({','.join(inputs)})".encode()
         match entry["type"]:
             case "function":
-                outputs = tuple(_type(parameter) for parameter in entry["outputs"])
+                outputs = tuple(_canonical_type(parameter) for parameter in entry["outputs"])
                 selector = keccak(signature)[:SELECTOR_BYTES]
                 self._functions[entry["name"]] = _Function(selector, inputs, outputs)
             case "event":
@@ -65,8 +65,8 @@ class Contract:
                 event = _Event(
                     entry["name"],
                     tuple(parameter["name"] for parameter in indexed + plain),
-                    tuple(map(_type, indexed)),
-                    tuple(map(_type, plain)),
+                    tuple(map(_canonical_type, indexed)),
+                    tuple(map(_canonical_type, plain)),
                 )
                 self._events[keccak(signature)] = event
                 self._named_events[event.name] = keccak(signature), event
@@ -90,14 +90,14 @@ class Contract:
         except ValueError as error:
             raise ValueError(f"not a valid call of {function}: {len(data)} bytes") from error
 
-    def called(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
+    def decode_call(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
         """Decode calldata into a function name and arguments. Raises ValueError if the selector is not in the ABI."""
         for name, function_abi in self._functions.items():
             if data[:SELECTOR_BYTES] == function_abi.selector:
                 return name, self.arguments(name, data)
         raise ValueError(f"no function has the selector 0x{data[:SELECTOR_BYTES].hex()}")
 
-    def answer(self, function: str, data: bytes) -> tuple[Any, ...]:
+    def decode_result(self, function: str, data: bytes) -> tuple[Any, ...]:
         """Decode a function's return values. Raises ValueError if the data is malformed."""
         try:
             return decode_loosely(self._functions[function].outputs, data)
@@ -116,7 +116,7 @@ class Contract:
         words = b"".join(topics[1:])
         if len(words) != len(event_abi.indexed) * WORD:
             raise ValueError(f"expected {len(event_abi.indexed)} indexed fields in a {event_abi.name} log")
-        values = decode_loosely(event_abi.indexed, words) + _said(event_abi.plain, data)
+        values = decode_loosely(event_abi.indexed, words) + _decode_fields(event_abi.non_indexed, data)
         return event_abi.name, dict(zip(event_abi.fields, values, strict=True))
 
     def log(self, name: str, fields: Mapping[str, Any]) -> tuple[tuple[bytes, ...], bytes]:
@@ -124,7 +124,7 @@ class Contract:
         signature_topic, event_abi = self._named_events[name]
         values = [fields[name] for name in event_abi.fields]
         topics = [encode([kind], [value]) for kind, value in zip(event_abi.indexed, values, strict=False)]
-        return (signature_topic, *topics), encode(event_abi.plain, values[len(topics) :])
+        return (signature_topic, *topics), encode(event_abi.non_indexed, values[len(topics) :])
 
     def topic(self, event: str) -> bytes:
         """Return an event's signature hash (topic 0). Raises KeyError if the event is not in the ABI."""
@@ -137,10 +137,13 @@ class Contract:
         """
         selector, rest = data[:SELECTOR_BYTES], data[SELECTOR_BYTES:]
         name, kinds = self._errors.get(
-            selector, {PANIC: ("Panic", ("uint256",)), ERROR: ("Error", ("string",))}.get(selector, ("", ()))
+            selector,
+            {PANIC_SELECTOR: ("Panic", ("uint256",)), ERROR_SELECTOR: ("Error", ("string",))}.get(
+                selector, ("", ())
+            ),
         )
         try:
-            return name, _said(kinds, rest)
+            return name, _decode_fields(kinds, rest)
         except ValueError:
             return name, ()
 
@@ -159,7 +162,7 @@ class Contract:
         return self._errors[selector][0] if selector in self._errors else "0x" + selector.hex()
 
 
-def _said(kinds: Sequence[str], data: bytes) -> tuple[Any, ...]:
+def _decode_fields(kinds: Sequence[str], data: bytes) -> tuple[Any, ...]:
     """Decode the fields of an event or error. Invalid UTF-8 in a string becomes replacement characters."""
     if "string" not in kinds:
         return decode_loosely(kinds, data)
@@ -170,11 +173,11 @@ def _said(kinds: Sequence[str], data: bytes) -> tuple[Any, ...]:
     )
 
 
-def _type(entry: dict[str, Any]) -> str:
+def _canonical_type(entry: dict[str, Any]) -> str:
     kind: str = entry["type"]
     if not kind.startswith("tuple"):
         return kind
-    parts = ",".join(_type(part) for part in entry["components"])
+    parts = ",".join(_canonical_type(part) for part in entry["components"])
     return f"({parts}){kind.removeprefix('tuple')}"
 
 
@@ -192,7 +195,7 @@ def load_contract(name: str) -> Contract:
     )
 
 
-def error_among(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
+def decode_error_with(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
     """Decode revert data with the first of the named contracts that defines the error. Returns None if none does."""
     errors = (load_contract(name).error(data) for name in contracts)
     return next((error for error in errors if error[0]), None)

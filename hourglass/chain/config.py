@@ -9,7 +9,7 @@ from pydantic import Field, ValidationError, field_validator, model_validator
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.urls import is_endpoint, socket_path
 from hourglass.reasons import Reason
-from hourglass.settings.types import FilePath, StrictModel, WrittenAddress, at_home
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home
 
 
 class HeadersConfig(StrictModel):
@@ -23,7 +23,7 @@ class HeadersConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _is_in_one_place(self) -> "HeadersConfig":
+    def _has_exactly_one_source(self) -> "HeadersConfig":
         if (self.file is None) == (self.env is None):
             raise ValueError("set exactly one of file and env")
         return self
@@ -54,15 +54,15 @@ class EigenLayerConfig(StrictModel):
     """Number of these endpoints that must return the same response. They supply the operator addresses of an operator
     table, which the table's root does not commit to, so use the same value as for `chain.quorum`.
     """
-    key_registrar: WrittenAddress | None = None
+    key_registrar: ChecksummedAddress | None = None
     """Address of EigenLayer's `KeyRegistrar`. Required only on chains other than Ethereum mainnet and Sepolia."""
-    cross_chain_registry: WrittenAddress | None = None
+    cross_chain_registry: ChecksummedAddress | None = None
     """Address of EigenLayer's `CrossChainRegistry`. Required only on chains other than Ethereum mainnet and Sepolia."""
 
     @field_validator("rpc_url")
     @classmethod
     def _is_url(cls, value: str | None) -> str | None:
-        return None if value is None else _checked(value)
+        return None if value is None else _validate_url(value)
 
     @model_validator(mode="after")
     def _has_valid_endpoints(self) -> Self:
@@ -118,12 +118,12 @@ class ConnectionConfig(StrictModel):
     @field_validator("rpc_url")
     @classmethod
     def _is_url(cls, value: str) -> str:
-        return _checked(value)
+        return _validate_url(value)
 
     @field_validator("fallback_rpc_urls")
     @classmethod
     def _are_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(map(_checked, values))
+        return tuple(map(_validate_url, values))
 
     @property
     def endpoints(self) -> tuple[EndpointConfig, ...]:
@@ -195,18 +195,18 @@ class TransactionsConfig(StrictModel):
 class ChainConfig(TransactionsConfig, ConnectionConfig):
     """The chain's endpoints and contracts."""
 
-    state_machine: WrittenAddress
+    state_machine: ChecksummedAddress
     """Address of the `WorkflowStateMachine` (its proxy)."""
-    task_mailbox: WrittenAddress | None = None
+    task_mailbox: ChecksummedAddress | None = None
     """Address of EigenLayer's `TaskMailbox` (release 1.8.1 or later) on this chain. If set, nodes process TaskMailbox
     tasks in addition to workflows.
     """
-    deliveries: WrittenAddress | None = None
+    deliveries: ChecksummedAddress | None = None
     """Address of the state machine's `Deliveries`. Aggregators call consumer contracts through it; agents need it for
     phases that wait for a delivery."""
-    schedules: WrittenAddress | None = None
+    schedules: ChecksummedAddress | None = None
     """Address of the state machine's `Schedules` contract. If set, aggregators start scheduled executions when due."""
-    reports: WrittenAddress | None = None
+    reports: ChecksummedAddress | None = None
     """Address of the state machine's `Reports` contract. Operators sign the cross-chain reports that it defines, so
     that results can be delivered on destination chains.
     """
@@ -232,9 +232,9 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     """
 
 
-def _checked(url: str) -> str:
+def _validate_url(url: str) -> str:
     if url.startswith("~"):
-        url = at_home(url)
+        url = expand_home(url)
     if not is_endpoint(url):
         raise ValueError(
             "expected a URL like https://rpc.example.org or wss://rpc.example.org, or the path of an IPC socket"

@@ -148,9 +148,9 @@ REASONS = {
     "AccessControlUnauthorizedAccount": Reason.UNAUTHORIZED,
 }
 
-NOT_STARTED = {"TriggerNotMet": Reason.CONDITION_RULED_OUT}
+PHASE_START_REASONS = {"TriggerNotMet": Reason.CONDITION_RULED_OUT}
 """Errors that map to a different reason code when they prevent a phase from starting."""
-DECIDED = frozenset({Reason.ALREADY_DECIDED, Reason.EXECUTION_CANCELLED, Reason.TASK_EXPIRED})
+FINAL_REASONS = frozenset({Reason.ALREADY_DECIDED, Reason.EXECUTION_CANCELLED, Reason.TASK_EXPIRED})
 """Reason codes for final states, which no later transaction can change."""
 
 
@@ -179,4 +179,4 @@ def reason_of(error_name: str, fields: Sequence[object] = ()) -> Reason:
 
 def reason_not_started(error_name: str) -> Reason:
     """Return the reason code for a phase that could not start, given the error in its `PhaseFailed` event."""
-    return NOT_STARTED.get(error_name) or reason_of(error_name)
+    return PHASE_START_REASONS.get(error_name) or reason_of(error_name)

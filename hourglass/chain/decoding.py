@@ -38,12 +38,12 @@ from hourglass.workflow.phases import PhaseType
 Json = dict[str, Any]
 
 MAX_ERROR_CHARACTERS = 1_024
-NOT_UNDERSTOOD = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+DECODING_ERRORS = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions that decoding a malformed RPC response can raise."""
 
 MAX_UINT64 = 2**64 - 1
 
-MOST_REMEMBERED = 512
+EVENT_CACHE_SIZE = 512
 """Size of the cache of decoded events. An aggregator sees each event several times: in its block, in a receipt, and
 when blocks are read again.
 """
@@ -56,8 +56,8 @@ def block(header: Json) -> Block:
         raise ValueError("a block's number and timestamp must fit in 64 bits")
     return Block(
         BlockNumber(number),
-        _bytes(header["hash"]),
-        _bytes(header["parentHash"]),
+        _from_hex(header["hash"]),
+        _from_hex(header["parentHash"]),
         ChainTime(timestamp),
         read_bloom(header.get("logsBloom")),
     )
@@ -69,19 +69,19 @@ def event(machine: Contract, log: Json) -> LoggedEvent | None:
     return _event(machine, tuple(log["topics"]), log["data"], *position)
 
 
-@lru_cache(MOST_REMEMBERED)
+@lru_cache(EVENT_CACHE_SIZE)
 def _event(machine: Contract, topics: tuple[str, ...], data: str, *position: str) -> LoggedEvent | None:
-    known = named(machine, {"topics": topics, "data": data})
+    known = decode_log(machine, {"topics": topics, "data": data})
     found = None if known is None else _workflow_event(machine, *known)
     return None if found is None else LoggedEvent(*_position(*position), found)
 
 
-def named(contract: Contract, log: Json) -> tuple[str, Json] | None:
+def decode_log(contract: Contract, log: Json) -> tuple[str, Json] | None:
     """Decode a log into an event name and fields. Returns None if the event is not in the contract's ABI."""
-    return contract.event([bytes.fromhex(topic[2:]) for topic in log["topics"]], _bytes(log["data"]))
+    return contract.event([bytes.fromhex(topic[2:]) for topic in log["topics"]], _from_hex(log["data"]))
 
 
-def standing(log: Json) -> tuple[BlockNumber, bytes, int, TxHash]:
+def log_position(log: Json) -> tuple[BlockNumber, bytes, int, TxHash]:
     """Return a log's block number, block hash, log index and transaction hash."""
     return _position(log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"])
 
@@ -89,7 +89,7 @@ def standing(log: Json) -> tuple[BlockNumber, bytes, int, TxHash]:
 def _position(
     block: str, block_hash: str, index: str, tx_hash: str
 ) -> tuple[BlockNumber, bytes, int, TxHash]:
-    return BlockNumber(int(block, 16)), _bytes(block_hash), int(index, 16), TxHash(_bytes(tx_hash))
+    return BlockNumber(int(block, 16)), _from_hex(block_hash), int(index, 16), TxHash(_from_hex(tx_hash))
 
 
 def events(machine: Contract, logs: list[Json]) -> tuple[LoggedEvent, ...]:
@@ -131,9 +131,9 @@ def log(raw_log: Json) -> ChainLog:
     return ChainLog(
         BlockNumber(int(raw_log["blockNumber"], 16)),
         Address.parse(raw_log["address"]),
-        tuple(map(_bytes, raw_log["topics"])),
-        _bytes(raw_log["data"]),
-        TxHash(_bytes(raw_log["transactionHash"])),
+        tuple(map(_from_hex, raw_log["topics"])),
+        _from_hex(raw_log["data"]),
+        TxHash(_from_hex(raw_log["transactionHash"])),
         int(raw_log["logIndex"], 16),
     )
 
@@ -226,12 +226,12 @@ def phase(view: tuple[Any, ...]) -> PhaseView:
     )
 
 
-def in_words(error: str, fields: Sequence[object]) -> str:
+def format_contract_error(error: str, fields: Sequence[object]) -> str:
     """Format a contract error for display. The text is truncated, because revert data can be megabytes long."""
     shown = ", ".join("0x" + value.hex() if isinstance(value, bytes) else str(value) for value in fields)
     text = f"{error}({shown})"
     return text if len(text) <= MAX_ERROR_CHARACTERS else f"{text[:MAX_ERROR_CHARACTERS]}…"
 
 
-def _bytes(text: str) -> bytes:
+def _from_hex(text: str) -> bytes:
     return bytes.fromhex(text[2:])

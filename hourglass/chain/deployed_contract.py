@@ -52,5 +52,7 @@ class FollowedContract(DeployedContract, ABC, Generic[Logged]):
         return await self.chain.other_events_of(self.address, block, self._events)
 
     def _events(self, logs: list[Any]) -> tuple[Logged, ...]:
-        found = (self.logged(log, *named) for log in logs if (named := decoding.named(self.contract, log)))
+        found = (
+            self.logged(log, *named) for log in logs if (named := decoding.decode_log(self.contract, log))
+        )
         return tuple(event for event in found if event is not None)

@@ -8,7 +8,7 @@ from pydantic import Field
 from hourglass.chain.config import ChainConfig, ConnectionConfig, TransactionsConfig
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.reasons import Reason
-from hourglass.settings.types import WrittenAddress
+from hourglass.settings.types import ChecksummedAddress
 
 DESTINATION_ADVICE = {
     Reason.CHAIN_UNREACHABLE: "Check `rpc_url` {entry}, and that the endpoint is up. Deliveries wait until it is.",
@@ -42,7 +42,7 @@ class DestinationSettings(ChainConfig):
 class WatchedChainConfig(ConnectionConfig):
     """A destination chain that a node reads."""
 
-    deliveries: WrittenAddress
+    deliveries: ChecksummedAddress
     """Address of the `RemoteDeliveries` contract on the destination chain."""
 
     def settings(self) -> DestinationSettings:

@@ -66,7 +66,9 @@ class Judge:
                 f"The evidence is about another state machine, {slot.state_machine} on chain {slot.chain_id}."
             )
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
-        return CallContract(self.address, load_contract("EquivocationJudge").call(*_judging(evidence)))
+        return CallContract(
+            self.address, load_contract("EquivocationJudge").call(*_judge_function_and_args(evidence))
+        )
 
     async def check_owner(self, evidence: Equivocation) -> None:
         """Check that the key in the evidence belongs to the operator that the evidence names.
@@ -74,33 +76,33 @@ class Judge:
         The contract slashes the key's owner, whichever operator is named. Raises RefusedError(EVIDENCE_VOID) on a
         mismatch, or ChainError if the simulated call reverts.
         """
-        (judged,) = await self._view(*_judging(evidence))
+        (judged,) = await self._view(*_judge_function_and_args(evidence))
         slot = evidence.slot if evidence.second_round is None else evidence.offence
         if judged != await self._evidence_id(slot, evidence.operator):
             detail = f"The key that signed both statements does not belong to {evidence.operator}."
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
 
     async def _evidence_id(self, slot: Slot, operator: Address) -> bytes:
-        (evidence_id,) = await self._view("evidenceIdOf", _slot(slot), str(operator))
+        (evidence_id,) = await self._view("evidenceIdOf", _slot_tuple(slot), str(operator))
         return bytes(evidence_id)
 
     async def _view(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         return await self.chain.view(load_contract("EquivocationJudge"), self.address, function, *arguments)
 
 
-def _judging(evidence: Equivocation) -> tuple[Any, ...]:
+def _judge_function_and_args(evidence: Equivocation) -> tuple[Any, ...]:
     """Return the name of the contract function for this evidence, followed by its arguments."""
-    signed = (_key(evidence.key), _statement(evidence.first), _statement(evidence.second))
+    signed = (_encode_key(evidence.key), _statement_tuple(evidence.first), _statement_tuple(evidence.second))
     if evidence.second_round is None:
-        return ("judge", _slot(evidence.slot), *signed)
-    return ("judgeAcrossRounds", _slot(evidence.slot), evidence.second_round, *signed)
+        return ("judge", _slot_tuple(evidence.slot), *signed)
+    return ("judgeAcrossRounds", _slot_tuple(evidence.slot), evidence.second_round, *signed)
 
 
-def _slot(slot: Slot) -> tuple[bytes, int, int, int, int]:
+def _slot_tuple(slot: Slot) -> tuple[bytes, int, int, int, int]:
     return (slot.execution_id, slot.phase_index, slot.attempt, slot.tick, slot.round)
 
 
-def _statement(statement: Statement) -> tuple[int, bytes, bytes, bytes]:
+def _statement_tuple(statement: Statement) -> tuple[int, bytes, bytes, bytes]:
     return (
         statement.reference_timestamp,
         statement.inputs_hash,
@@ -109,7 +111,7 @@ def _statement(statement: Statement) -> tuple[int, bytes, bytes, bytes]:
     )
 
 
-def _key(key: Key) -> bytes:
+def _encode_key(key: Key) -> bytes:
     match key:
         case Bn254Key(g1, g2):
             return g1.to_bytes() + g2.to_bytes()

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from hourglass.chain import decoding
-from hourglass.chain.endpoints.lag import LateBlocks
-from hourglass.chain.endpoints.shared_reads import JointReads
+from hourglass.chain.endpoints.lag import BlockDelayTracker
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.log_bloom import may_have_events
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.view_calls import ContractCalls
@@ -17,7 +17,7 @@ from hourglass.workflow.events import MAX_REWIND_BLOCKS, LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
 
 T = TypeVar("T")
-Convert = Callable[[list[Any]], tuple[T, ...]]
+LogDecoder = Callable[[list[Any]], tuple[T, ...]]
 """A function that decodes the raw logs of one contract."""
 
 
@@ -35,18 +35,20 @@ class EventReader:
     """Reads blocks, and the events of a state machine and of other contracts that are followed with it."""
 
     calls: ContractCalls
-    _looking: JointReads[None, Block] = field(
-        default_factory=partial(JointReads, is_current=True), init=False
+    _head_reads: CoalescedReads[None, Block] = field(
+        default_factory=partial(CoalescedReads, requires_fresh=True), init=False
     )
     """In-flight reads of the head block."""
-    late: LateBlocks = field(default_factory=LateBlocks, init=False)
+    late: BlockDelayTracker = field(default_factory=BlockDelayTracker, init=False)
     """Tracks how late the endpoint reports new blocks."""
-    _blocks: JointReads[BlockNumber, Block | None] = field(
-        default_factory=partial(JointReads, is_current=True), init=False
+    _blocks: CoalescedReads[BlockNumber, Block | None] = field(
+        default_factory=partial(CoalescedReads, requires_fresh=True), init=False
     )
-    _events: JointReads[tuple[Hashable, ...], FollowedEvents] = field(default_factory=JointReads, init=False)
+    _events: CoalescedReads[tuple[Hashable, ...], FollowedEvents] = field(
+        default_factory=CoalescedReads, init=False
+    )
     """In-flight event reads, keyed by the blocks and the number of followed contracts."""
-    _has_blooms: bool | None = field(default=None, init=False)
+    _blooms_are_reliable: bool | None = field(default=None, init=False)
     """True if the chain's Bloom filters have proved reliable, False if not, and None before the first event is seen."""
     _ruled_out: deque[str] = field(default_factory=lambda: deque(maxlen=MAX_REWIND_BLOCKS), init=False)
     """Numbers of recent blocks whose logs were not requested because the Bloom filter ruled out any events."""
@@ -55,11 +57,11 @@ class EventReader:
 
     async def head(self) -> Block:
         """Return the endpoint's head block. Concurrent callers share one request."""
-        return await self._looking.read(None, self._read_head)
+        return await self._head_reads.read(None, self._read_head)
 
     async def _read_head(self) -> Block:
-        newest = await self.calls.answer(decoding.block, "eth_getBlockByNumber", "latest", False)
-        self.late.note(newest, time.time())
+        newest = await self.calls.request_decoded(decoding.block, "eth_getBlockByNumber", "latest", False)
+        self.late.record_head(newest, time.time())
         return newest
 
     async def block(self, number: BlockNumber) -> Block | None:
@@ -67,12 +69,14 @@ class EventReader:
         return await self._blocks.read(number, partial(self._read_block, number))
 
     async def _read_block(self, number: BlockNumber) -> Block | None:
-        found = await self.calls.ask("eth_getBlockByNumber", hex(number), False)
-        return None if found is None else self.calls.understood(decoding.block, found)
+        found = await self.calls.request("eth_getBlockByNumber", hex(number), False)
+        return None if found is None else self.calls.decode(decoding.block, found)
 
     async def finalized(self) -> BlockNumber:
         """Return the number of the latest finalized block."""
-        return (await self.calls.answer(decoding.block, "eth_getBlockByNumber", "finalized", False)).number
+        return (
+            await self.calls.request_decoded(decoding.block, "eth_getBlockByNumber", "finalized", False)
+        ).number
 
     async def start_block(self) -> BlockNumber:
         """Return the block in which the state machine was initialized."""
@@ -102,16 +106,16 @@ class EventReader:
         return (await self._followed_at(block)).own
 
     async def other_events(
-        self, contract: Address, first: BlockNumber, last: BlockNumber, convert: Convert[T]
+        self, contract: Address, first: BlockNumber, last: BlockNumber, convert: LogDecoder[T]
     ) -> tuple[T, ...]:
         """Return another contract's events in a block range, decoded with `convert`."""
         if contract not in self._others:
             block_filter = {"address": str(contract), "fromBlock": hex(first), "toBlock": hex(last)}
             return await self.logs(block_filter, convert)
         found = await self._followed_in(first, last)
-        return self.calls.understood(convert, found.others.get(contract, []))
+        return self.calls.decode(convert, found.others.get(contract, []))
 
-    async def other_events_of(self, contract: Address, block: Block, convert: Convert[T]) -> tuple[T, ...]:
+    async def other_events_of(self, contract: Address, block: Block, convert: LogDecoder[T]) -> tuple[T, ...]:
         """Return another contract's events in the block with this exact hash.
 
         From then on the contract is followed, so its logs are read in the same requests as the state machine's.
@@ -119,7 +123,7 @@ class EventReader:
         if contract not in self._others:
             self._others.append(contract)
         found = await self._followed_at(block)
-        return self.calls.understood(convert, found.others.get(contract, []))
+        return self.calls.decode(convert, found.others.get(contract, []))
 
     async def _followed_in(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
         key = first, last, len(self._others)
@@ -129,27 +133,27 @@ class EventReader:
         return await self._events.read((block.hash, len(self._others)), partial(self._read_events_of, block))
 
     async def _read_events_in(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
-        found = await self._ask_events({"fromBlock": hex(first), "toBlock": hex(last)})
-        return self.calls.understood(partial(self._compared, self._sorted), found)
+        found = await self._request_logs({"fromBlock": hex(first), "toBlock": hex(last)})
+        return self.calls.decode(partial(self._check_blooms_and_decode, self._split_by_contract), found)
 
-    async def _ask_events(self, block_filter: dict[str, str]) -> Any:
+    async def _request_logs(self, block_filter: dict[str, str]) -> Any:
         followed = [str(self.calls.state_machine), *map(str, self._others)]
-        return await self.calls.ask(
+        return await self.calls.request(
             "eth_getLogs", {"address": followed if self._others else followed[0], **block_filter}
         )
 
     async def _read_events_of(self, block: Block) -> FollowedEvents:
         followed = (self.calls.state_machine, *self._others)
         may_have = any(may_have_events(block.log_bloom, address) for address in followed)
-        if self._has_blooms and block.log_bloom and not may_have:
+        if self._blooms_are_reliable and block.log_bloom and not may_have:
             self._ruled_out.append(hex(block.number))
             return FollowedEvents((), {})
-        found = await self._ask_events({"blockHash": "0x" + block.hash.hex()})
-        if found and self._has_blooms is not False:
-            self._has_blooms = may_have
-        return self.calls.understood(self._sorted, found)
+        found = await self._request_logs({"blockHash": "0x" + block.hash.hex()})
+        if found and self._blooms_are_reliable is not False:
+            self._blooms_are_reliable = may_have
+        return self.calls.decode(self._split_by_contract, found)
 
-    def _sorted(self, logs: list[Any]) -> FollowedEvents:
+    def _split_by_contract(self, logs: list[Any]) -> FollowedEvents:
         by_contract: dict[Address, list[Any]] = {}
         for log in logs:
             by_contract.setdefault(Address.parse(log["address"]), []).append(log)
@@ -166,24 +170,26 @@ class EventReader:
             "toBlock": hex(last),
             "topics": [None if topic is None else "0x" + topic.hex() for topic in topics],
         }
-        found = await self.calls.answer(decoding.logs, "eth_getLogs", query)
+        found = await self.calls.request_decoded(decoding.logs, "eth_getLogs", query)
         # Endpoints disagree on whether a trailing null matches a log without that topic. Follow geth, where it does
         # not.
         return tuple(log for log in found if len(log.topics) >= len(topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
-        found = await self.calls.ask("eth_getTransactionReceipt", "0x" + tx_hash.hex())
+        found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if found is None:
             return ()
-        return self.calls.understood(lambda receipt: decoding.logs(receipt["logs"]), found)
+        return self.calls.decode(lambda receipt: decoding.logs(receipt["logs"]), found)
 
-    async def logs(self, query: dict[str, Any], convert: Convert[T]) -> tuple[T, ...]:
+    async def logs(self, query: dict[str, Any], convert: LogDecoder[T]) -> tuple[T, ...]:
         """Run an `eth_getLogs` query and decode the logs with `convert`."""
-        return await self.calls.answer(partial(self._compared, convert), "eth_getLogs", query)
+        return await self.calls.request_decoded(
+            partial(self._check_blooms_and_decode, convert), "eth_getLogs", query
+        )
 
-    def _compared(self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
+    def _check_blooms_and_decode(self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
         """Decode logs, and stop trusting Bloom filters if any log is in a block that a filter had ruled out."""
         if self._ruled_out and any(log["blockNumber"] in self._ruled_out for log in logs):
-            self._has_blooms = False
+            self._blooms_are_reliable = False
         return convert(logs)

@@ -1,8 +1,8 @@
 """Finds all events of one execution in few requests, however old the execution is. See also `missing_events`."""
 
-from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
-from hourglass.chain.endpoints.shared_reads import all_of
-from hourglass.chain.missing_events import ReadBlocks, missing_since, starts
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.missing_events import ScannedBlocks, missing_since, phase_start_blocks
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -20,10 +20,10 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
     if execution is None or workflow is None:
         return ()
     indices = [PhaseIndex(index) for index in range(execution.phase_count)]
-    views = await all_of(chain.phase(execution_id, index) for index in indices)
+    views = await gather_or_cancel(chain.phase(execution_id, index) for index in indices)
     phases = {index: view for index, view in zip(indices, views, strict=True) if view is not None}
     found: dict[tuple[int, int], LoggedEvent] = {}
-    read, size = ReadBlocks(), RangeSize(FIRST_RANGE)
+    read, size = ScannedBlocks(), RangeSize(FIRST_RANGE)
 
     async def look(first: BlockNumber, last: BlockNumber) -> bool:
         events = await chain.events_about(execution_id, first, last)
@@ -32,13 +32,13 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
         return bool(events)
 
     async def read_until_found(first: int, last: int) -> None:
-        async for _, is_found in in_ranges(look, BlockNumber(first), BlockNumber(last), size=size):
+        async for _, is_found in read_in_ranges(look, BlockNumber(first), BlockNumber(last), size=size):
             if is_found:
                 return
 
-    start_block = await _start_of(chain, execution, list(phases.values()))
+    start_block = await _find_start_block(chain, execution, list(phases.values()))
     await read_until_found(start_block, head.number)
-    for block in starts(phases.values()):
+    for block in phase_start_blocks(phases.values()):
         if read.next_gap(block, block) is not None:
             await look(block, block)
     while True:
@@ -53,7 +53,7 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
         await read_until_found(*gap)
 
 
-async def _start_of(chain: Chain, execution: ExecutionView, phases: list[PhaseView]) -> BlockNumber:
+async def _find_start_block(chain: Chain, execution: ExecutionView, phases: list[PhaseView]) -> BlockNumber:
     """Return the block in which the execution started, or a block shortly before it."""
     initial_blocks = [view.started_block for view in phases if view.started_at == execution.started_at]
     if any(initial_blocks):

@@ -10,21 +10,21 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from hourglass.chain.block_time import MIN_BLOCK_S, REWIND, SETTLED, recent_block_s
+from hourglass.chain.block_time import MAX_REWIND_SPAN, MIN_BLOCK_S, SETTLED_SPAN, recent_block_s
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.port import Block
 from hourglass.workflow.identifiers import BlockNumber
 
 FAST_BLOCK_S = 0.6
 """On chains with a block time below this, recent blocks are read as ranges."""
-MOST_TOGETHER = 8
+MAX_CONCURRENT_BLOCKS = 8
 """Maximum number of blocks near the head that are read concurrently. Several blocks arrive at once when the chain is
 faster than the poll interval.
 """
 
 
 @dataclass(frozen=True, slots=True)
-class TakeRange:
+class ReadSettledRange:
     """A watcher step: read the events of these settled blocks by number, then record block `last`."""
 
     first: BlockNumber
@@ -32,7 +32,7 @@ class TakeRange:
 
 
 @dataclass(frozen=True, slots=True)
-class TakeBlocks:
+class ReadEachBlock:
     """A watcher step: read each of these blocks, and read its events by block hash."""
 
     first: BlockNumber
@@ -40,7 +40,7 @@ class TakeBlocks:
 
 
 @dataclass(frozen=True, slots=True)
-class TakeRecent:
+class ReadRecentRange:
     """A watcher step: read the events of these recent blocks by number, then check the hashes at both ends."""
 
     first: BlockNumber
@@ -48,16 +48,16 @@ class TakeRecent:
 
 
 @dataclass(frozen=True, slots=True)
-class LookBack:
+class FindCommonAncestor:
     """A watcher step after a reorg: find the latest processed block that is still canonical."""
 
 
 @dataclass(frozen=True, slots=True)
-class Rest:
+class WaitForBlock:
     """A watcher step: wait, because all blocks up to the target have been processed."""
 
 
-Step = TakeRange | TakeBlocks | TakeRecent | LookBack | Rest
+Step = ReadSettledRange | ReadEachBlock | ReadRecentRange | FindCommonAncestor | WaitForBlock
 
 
 @dataclass(slots=True)
@@ -90,21 +90,21 @@ class FollowedBlocks:
         newest = self.unchecked or self.tip
         if newest is not None and newest.hash == head.hash:
             # Most polls find no new block.
-            return Rest()
+            return WaitForBlock()
         after = self.next_block
         if after > target:
-            return LookBack() if self._contradicts(head) else Rest()
+            return FindCommonAncestor() if self._contradicts(head) else WaitForBlock()
         if self.unchecked is not None and target <= self.unchecked.number and target < head.number:
-            return Rest()
+            return WaitForBlock()
         settled, furthest = (
-            min(target, head.number - SETTLED.blocks(self.block_s)),
+            min(target, head.number - SETTLED_SPAN.blocks(self.block_s)),
             after + self.range_size.blocks - 1,
         )
         if after <= settled:
-            return TakeRange(after, BlockNumber(min(settled, furthest)))
+            return ReadSettledRange(after, BlockNumber(min(settled, furthest)))
         if self.unchecked is not None or (self.is_fast and after < target):
-            return TakeRecent(after, BlockNumber(min(target, furthest)))
-        return TakeBlocks(after, BlockNumber(min(target, after + MOST_TOGETHER - 1)))
+            return ReadRecentRange(after, BlockNumber(min(target, furthest)))
+        return ReadEachBlock(after, BlockNumber(min(target, after + MAX_CONCURRENT_BLOCKS - 1)))
 
     def _contradicts(self, head: Block) -> bool:
         """Return True if the head shows that a processed block was replaced.
@@ -113,7 +113,7 @@ class FollowedBlocks:
         """
         if self.tip is None or head.number > self.tip.number:
             return False
-        kept = next(self.kept_until(head.number), None)
+        kept = next(self.blocks_up_to(head.number), None)
         return kept is not None and (kept.number < head.number or kept.hash != head.hash)
 
     @property
@@ -121,11 +121,11 @@ class FollowedBlocks:
         """True if the block time is below both FAST_BLOCK_S and the poll interval."""
         return self.block_s > 0 and max(self.block_s, MIN_BLOCK_S) < min(FAST_BLOCK_S, self.poll_interval_s)
 
-    def kept_until(self, number: BlockNumber) -> Iterator[Block]:
+    def blocks_up_to(self, number: BlockNumber) -> Iterator[Block]:
         """Iterate over the recorded blocks up to this number, latest first."""
         return (block for block in reversed(self._blocks) if block.number <= number)
 
-    def follows(self, block: Block) -> bool:
+    def extends_tip(self, block: Block) -> bool:
         """Return True if the block is a child of the latest processed block, or if no block is recorded."""
         return self.tip is None or block.parent_hash == self.tip.hash
 
@@ -134,10 +134,10 @@ class FollowedBlocks:
         self._blocks.append(block)
         self.unchecked, self.block_s = None, recent_block_s(self._blocks) or self.block_s
         # Keep only as many blocks as event consumers can rewind.
-        while len(self._blocks) > REWIND.blocks(self.block_s):
+        while len(self._blocks) > MAX_REWIND_SPAN.blocks(self.block_s):
             self._blocks.popleft()
 
-    def cut(self, ancestor: Block | None) -> BlockNumber:
+    def rewind_to(self, ancestor: Block | None) -> BlockNumber:
         """Discard all blocks after the canonical `ancestor` (all blocks if None). Return the first removed number."""
         self.unchecked = None
         while self.tip is not None and self.tip != ancestor:

@@ -6,7 +6,7 @@ from typing import Protocol
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.starting_event import found_on
+from hourglass.chain.starting_event import find_starting_event
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
@@ -21,7 +21,7 @@ class TrustedStarters(Protocol):
         """The contract's address."""
         ...
 
-    async def starts_for(self, creator: Address, starter: Address) -> bool:
+    async def is_sponsored_starter(self, creator: Address, starter: Address) -> bool:
         """Return True if the creator has authorized `starter` to start executions."""
         ...
 
@@ -48,7 +48,7 @@ class EvmInitiators:
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
         """Return True if the creator has authorized the account to start executions on the creator's behalf."""
-        return self.deliveries is not None and await self.deliveries.starts_for(creator, account)
+        return self.deliveries is not None and await self.deliveries.is_sponsored_starter(creator, account)
 
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that triggered a schedule's execution for this event.
@@ -57,7 +57,7 @@ class EvmInitiators:
         Returns None if `schedule` is not an event schedule.
         """
         if event.is_by_hash:
-            found = await found_on(self.chain, event)
+            found = await find_starting_event(self.chain, event)
             if found is None:
                 return ZERO_ADDRESS
             event, _ = found

@@ -25,12 +25,12 @@ from hourglass.workflow.events import (
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
-ENDS = (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped)
-OVER = (WorkflowCompleted, WorkflowFailed, WorkflowCancelled)
+PHASE_END_EVENTS = (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped)
+EXECUTION_END_EVENTS = (WorkflowCompleted, WorkflowFailed, WorkflowCancelled)
 
 
 @dataclass(slots=True)
-class ReadBlocks:
+class ScannedBlocks:
     """The blocks that have been read, stored as disjoint ranges."""
 
     ranges: list[tuple[int, int]] = field(default_factory=list)
@@ -54,7 +54,7 @@ class ReadBlocks:
         return (block, min([*following, end + 1]) - 1) if block <= end else None
 
 
-def starts(phases: Iterable[PhaseView]) -> list[BlockNumber]:
+def phase_start_blocks(phases: Iterable[PhaseView]) -> list[BlockNumber]:
     """Return the blocks in which the phases started, in order. These blocks are certain to contain events."""
     return sorted({view.started_block for view in phases if view.started_block})
 
@@ -74,7 +74,7 @@ def missing_since(
     assert isinstance(known[0], WorkflowExecutionStarted)
     missing_from: list[BlockNumber] = []
     if execution.status is not ExecutionStatus.RUNNING and not any(
-        isinstance(event, OVER) for event in known
+        isinstance(event, EXECUTION_END_EVENTS) for event in known
     ):
         missing_from.append(events[-1].block)
     for index, view in phases.items():
@@ -86,7 +86,9 @@ def missing_since(
         }
         if len(attempts) < view.attempt:
             missing_from.append(start_block)
-        ended = any(isinstance(event, ENDS) and event.attempt == view.attempt for event in phase_events)
+        ended = any(
+            isinstance(event, PHASE_END_EVENTS) and event.attempt == view.attempt for event in phase_events
+        )
         if not ended and _has_ended(execution, phases, definition, index):
             missing_from.append(view.started_block or start_block)
         by_source = definition.phases[index].options.trigger_mode is TriggerMode.SOURCE

@@ -18,7 +18,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.port import Block
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, O
 CORE, REGISTRAR = load_contract("LocalCore"), load_contract("WorkflowAVSRegistrar")
 BN254 = 2
 """The value of EigenLayer's `CurveType` for BN254."""
-LEFT = "OperatorRemovedFromOperatorSet"
+REMOVAL_EVENT = "OperatorRemovedFromOperatorSet"
 
 
 class KeyChangeStep(Enum):
@@ -78,19 +78,19 @@ class OperatorKeys:
     operator: Address
     operator_set: OperatorSetId
 
-    async def _ask(self, contract: Address, function: str, *arguments: Any) -> Any:
+    async def _read_one(self, contract: Address, function: str, *arguments: Any) -> Any:
         return (await self.chain.view(CORE, contract, function, *arguments))[0]
 
     async def read(self) -> OperatorKeyState:
         """Return the operator's current key and membership. Raises ConfigError if the set does not use BN254 keys."""
         operator_and_set = self.operator, self.operator_set
-        if await self._ask(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
+        if await self._read_one(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
             raise ConfigError(Reason.INVALID_CONFIG, f"{self.operator_set} has no keys on BN254.")
-        x, y = await self._ask(self.registrar, "getBN254Key", self.operator_set, self.operator)
+        x, y = await self._read_one(self.registrar, "getBN254Key", self.operator_set, self.operator)
         return OperatorKeyState(
             G1Point(x, y) if (x, y) != (0, 0) else None,
-            await self._ask(self.manager, "isMemberOfOperatorSet", *operator_and_set),
-            await self._ask(self.manager, "isOperatorSlashable", *operator_and_set),
+            await self._read_one(self.manager, "isMemberOfOperatorSet", *operator_and_set),
+            await self._read_one(self.manager, "isOperatorSlashable", *operator_and_set),
         )
 
     async def was_registered(self, key: G1Point) -> bool:
@@ -98,32 +98,32 @@ class OperatorKeys:
 
         Such a key cannot be registered again.
         """
-        return bool(await self._ask(self.registrar, "isKeyGloballyRegistered", keccak(key.to_bytes())))
+        return bool(await self._read_one(self.registrar, "isKeyGloballyRegistered", keccak(key.to_bytes())))
 
     async def delay_blocks(self) -> int:
         """Return the number of blocks for which an operator stays slashable after leaving a set."""
-        return int(await self._ask(self.manager, "DEALLOCATION_DELAY"))
+        return int(await self._read_one(self.manager, "DEALLOCATION_DELAY"))
 
-    async def free_after(self, newest: Block) -> BlockNumber:
+    async def last_slashable_block(self, newest: Block) -> BlockNumber:
         """Return the last block in which the operator is slashable after having left the set."""
         delay = await self.delay_blocks()
-        topics = CORE.topic(LEFT), bytes(12) + bytes(self.operator)
+        topics = CORE.topic(REMOVAL_EVENT), bytes(12) + bytes(self.operator)
         left = BlockNumber(newest.number)
         first = BlockNumber(max(0, newest.number - delay))
         read = partial(self.chain.logs_matching, self.manager, topics)
-        async for _, logs in in_ranges(read, first, newest.number, size=wide_ranges()):
+        async for _, logs in read_in_ranges(read, first, newest.number, size=wide_ranges()):
             for log in logs:
                 _, fields = CORE.event(list(log.topics), log.data) or ("", {})
                 if fields["operatorSet"] == self.operator_set:
                     left = log.block
         return BlockNumber(left + delay)
 
-    def leaving(self) -> CallContract:
+    def leave_call(self) -> CallContract:
         """Build the call that deregisters the operator from the operator set."""
         parameters = self.operator, self.operator_set.avs, [self.operator_set.number]
         return CallContract(self.manager, CORE.call("deregisterFromOperatorSets", parameters))
 
-    async def exchanging(
+    async def exchange_calls(
         self, state: OperatorKeyState, new: KeyRegistration, key: G1Point
     ) -> Sequence[CallContract]:
         """Build the remaining calls that deregister the old key, register the new key and rejoin the operator set."""
@@ -135,13 +135,13 @@ class OperatorKeys:
             calls.append(CallContract(self.registrar, new.calldata))
         if state.is_member:
             return calls
-        joining = self.operator_set.avs, [self.operator_set.number], await self._data()
+        joining = self.operator_set.avs, [self.operator_set.number], await self._registration_data()
         calls.append(CallContract(self.manager, CORE.call("registerForOperatorSets", self.operator, joining)))
         return calls
 
-    async def _data(self) -> bytes:
+    async def _registration_data(self) -> bytes:
         """Return the registration data for the AVS registrar: the operator's existing socket, if it has one."""
-        registrar = await self._ask(self.manager, "getAVSRegistrar", self.operator_set.avs)
+        registrar = await self._read_one(self.manager, "getAVSRegistrar", self.operator_set.avs)
         socket = ""
         if registrar != ZERO_ADDRESS:
             with suppress(ChainError):

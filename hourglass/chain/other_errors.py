@@ -11,7 +11,7 @@ from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.project.foundry_output import foundry_output
 from hourglass.workflow.abi_signatures import FunctionSignature, function
 
-EIGENLAYER = """
+EIGENLAYER_ERRORS = """
 ArrayLengthMismatch() CannotDisableGeneratorRoot() CertificateInvalid() CertificateStale() ConfigurationAlreadySet()
 ECAddFailed() ECMulFailed() ECPairingFailed() EmptyCertificateSignature() EmptyRoot() ExecutorOperatorSetNotRegistered()
 ExecutorOperatorSetTaskConfigNotSet() ExpModFailed() FeeAlreadyRefunded() GlobalTableRootInFuture()
@@ -30,13 +30,13 @@ TimestampAtCreation() VerificationFailed() ZeroAddress() ZeroPubkey()
 """
 
 
-def other_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
+def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
     """Decode revert data into an error name and fields. The name is empty if the error is unknown."""
-    for own in _of_project(Path.cwd()):
+    for own in _project_contracts(Path.cwd()):
         name, fields = own.error(data)
         if name:
             return name, fields
-    known = _of_eigenlayer().get(data[:SELECTOR_BYTES])
+    known = _eigenlayer_errors().get(data[:SELECTOR_BYTES])
     if known is None:
         return "", ()
     try:
@@ -46,12 +46,12 @@ def other_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
 
 
 @cache
-def _of_eigenlayer() -> dict[bytes, FunctionSignature]:
-    return {signature.selector: signature for signature in map(function, EIGENLAYER.split())}
+def _eigenlayer_errors() -> dict[bytes, FunctionSignature]:
+    return {signature.selector: signature for signature in map(function, EIGENLAYER_ERRORS.split())}
 
 
 @cache
-def _of_project(here: Path) -> tuple[Contract, ...]:
+def _project_contracts(here: Path) -> tuple[Contract, ...]:
     folder = project_folder(here)
     if not (folder / PROJECT).is_file():
         return ()

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import Any, Generic, Protocol
 
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, RangeSize
-from hourglass.chain.endpoints.new_blocks import Heads
-from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.watcher import RETRY_CEILING_S, E, Followed, HeadAdvanced, Reorged, watch
+from hourglass.chain.watcher import RETRY_CEILING_S, E, EventSource, HeadAdvanced, Reorged, watch
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -57,13 +57,15 @@ class AllEvents:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
         """Return the events of all followed contracts in a block range, in chain order."""
         return _in_order(
-            await all_of([contract.events(first, last) for contract in (self.chain, *self.others)])
+            await gather_or_cancel([contract.events(first, last) for contract in (self.chain, *self.others)])
         )
 
     async def events_of(self, block: Block) -> tuple[Any, ...]:
         """Return the events of all followed contracts in one block, in chain order."""
         self.new_block(block)
-        return _in_order(await all_of([contract.events_of(block) for contract in (self.chain, *self.others)]))
+        return _in_order(
+            await gather_or_cancel([contract.events_of(block) for contract in (self.chain, *self.others)])
+        )
 
 
 def _in_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
@@ -80,18 +82,18 @@ def _in_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
 
 FIRST_BLOCKS = 2
 """Number of blocks before the head at which following starts. They provide the block time and cover a typical reorg."""
-OLD_PAUSE_S = 2.0
+OLD_BLOCKS_DELAY_S = 2.0
 """Delay between backfill requests for blocks too old to affect open work. These are not urgent, and endpoints have rate
 limits.
 """
-MISSING_PAUSE_S = 3_600.0
+PRUNED_BLOCKS_BACKOFF_S = 3_600.0
 """Maximum backoff between requests for blocks that the endpoint has pruned."""
 
 log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
-class Earlier(Generic[E]):
+class BackfillBatch(Generic[E]):
     """A batch of backfilled events, from block `first` up to the previous batch."""
 
     first: BlockNumber
@@ -103,11 +105,11 @@ class Earlier(Generic[E]):
 
 
 @dataclass(slots=True)
-class Horizon:
+class BackfillHorizon:
     """Finds how far back open work can have started, from the timestamps of a few sampled blocks."""
 
     newest: Block
-    look_at: BlockNumber
+    next_to_check: BlockNumber
     """The next block to check."""
 
     def is_reached(self, block: Block) -> bool:
@@ -120,18 +122,18 @@ class Horizon:
             return True
         # Search at most twice as deep per step, because block times may have been longer in the past.
         left = depth * (MAX_TIMEOUT_S - age) // max(1, age)
-        self.look_at = BlockNumber(max(0, block.number - max(1, min(depth, left))))
+        self.next_to_check = BlockNumber(max(0, block.number - max(1, min(depth, left))))
         return False
 
 
 async def watch_from_now(
-    chain: Followed[E],
+    chain: EventSource[E],
     first: BlockNumber,
     earliest: BlockNumber,
     poll_interval_s: float,
     confirmations: int = 0,
-    heads: Heads | None = None,
-) -> AsyncGenerator[E | Reorged | HeadAdvanced | Earlier[E], None]:
+    heads: HeadNotifier | None = None,
+) -> AsyncGenerator[E | Reorged | HeadAdvanced | BackfillBatch[E], None]:
     """Yield events from block `first` onward like `watch`, and backfill to `earliest` after the first HeadAdvanced.
 
     `first` should be FIRST_BLOCKS before the latest confirmed block. Events too old to affect open work are read
@@ -143,61 +145,61 @@ async def watch_from_now(
             yield item
             if isinstance(item, HeadAdvanced):
                 break
-        backfill = read_back(chain, earliest, BlockNumber(first - 1), poll_interval_s)
-        async with aclosing(backfill), aclosing(_merged(live, backfill)) as merged:
+        backfill = backfill_events(chain, earliest, BlockNumber(first - 1), poll_interval_s)
+        async with aclosing(backfill), aclosing(_interleave(live, backfill)) as merged:
             async for seen in merged:
                 if isinstance(seen, Reorged) and seen.first_removed <= first and first > earliest:
                     raise RewindError(f"block {seen.first_removed} was replaced, perhaps with some before it")
                 yield seen
 
 
-async def read_back(
-    chain: Followed[E],
+async def backfill_events(
+    chain: EventSource[E],
     first: BlockNumber,
     last: BlockNumber,
     poll_interval_s: float,
-) -> AsyncGenerator[Earlier[E], None]:
+) -> AsyncGenerator[BackfillBatch[E], None]:
     """Yield past events in batches, from block `last` back to block `first`.
 
     Endpoint errors are retried indefinitely.
     """
     size, backoff, is_old = RangeSize(), poll_interval_s, False
-    horizon: Horizon | None = None
+    horizon: BackfillHorizon | None = None
     while first <= last:
         start = BlockNumber(max(first, last - size.blocks + 1))
         try:
             events = await chain.events(start, last)
             if horizon is None:
                 newest = await _block(chain, last)
-                horizon = Horizon(newest, BlockNumber(max(0, last - FIRST_RANGE)))
-            if not is_old and start <= horizon.look_at:
+                horizon = BackfillHorizon(newest, BlockNumber(max(0, last - FIRST_RANGE)))
+            if not is_old and start <= horizon.next_to_check:
                 is_old = horizon.is_reached(await _block(chain, start))
         except ChainError as error:
             is_refused = error.reason is Reason.ENDPOINT_REFUSED
             if is_refused and start < last:
-                size.refused()
+                size.record_rejection()
                 continue
-            size.failed()
+            size.record_failure()
             log.info(
                 "earlier events will be read later", reason=error.reason.code, detail=error.detail, last=last
             )
             await asyncio.sleep(backoff)
             backoff = min(
-                2 * backoff, MISSING_PAUSE_S if is_refused else max(RETRY_CEILING_S, poll_interval_s)
+                2 * backoff, PRUNED_BLOCKS_BACKOFF_S if is_refused else max(RETRY_CEILING_S, poll_interval_s)
             )
             continue
-        size.answered()
+        size.record_success()
         backoff = poll_interval_s
-        yield Earlier(start, events, is_old or start == first, start == first)
+        yield BackfillBatch(start, events, is_old or start == first, start == first)
         if start == first:
             return
         last = BlockNumber(start - 1)
         if is_old:
-            await asyncio.sleep(OLD_PAUSE_S)
-    yield Earlier(first, (), is_old=True, is_last=True)
+            await asyncio.sleep(OLD_BLOCKS_DELAY_S)
+    yield BackfillBatch(first, (), is_old=True, is_last=True)
 
 
-async def _block(chain: Followed[E], number: BlockNumber) -> Block:
+async def _block(chain: EventSource[E], number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
         raise ChainError(
@@ -207,9 +209,9 @@ async def _block(chain: Followed[E], number: BlockNumber) -> Block:
     return block
 
 
-async def _merged(
-    live: AsyncGenerator[E | Reorged | HeadAdvanced, None], backfill: AsyncGenerator[Earlier[E], None]
-) -> AsyncGenerator[E | Reorged | HeadAdvanced | Earlier[E], None]:
+async def _interleave(
+    live: AsyncGenerator[E | Reorged | HeadAdvanced, None], backfill: AsyncGenerator[BackfillBatch[E], None]
+) -> AsyncGenerator[E | Reorged | HeadAdvanced | BackfillBatch[E], None]:
     """Interleave the live stream with the backfill, then continue with the live stream alone."""
     following = asyncio.ensure_future(anext(live))
     reading = asyncio.ensure_future(anext(backfill, None))

@@ -20,7 +20,7 @@ MIN_STREAK, MAX_STREAK = 2, 64
 """Bounds on the number of equal block gaps required before polls are skipped. It doubles when a block arrives early."""
 EARLIER_S, LATER_S = 0.03, 0.3
 """Adjustments to the delay: subtracted after a hit (doubled for each consecutive hit), and added after a miss."""
-SIGHTINGS = 256
+DELAY_SAMPLE_COUNT = 256
 MAX_ADDED_S = 0.2
 """Maximum amount by which the delay may exceed the shortest recently observed delay."""
 
@@ -34,7 +34,7 @@ class PollSchedule:
     _slot_s: int = 0
     _streak: int = 0
     _required: int = MIN_STREAK
-    _sightings: deque[float] = field(default_factory=lambda: deque(maxlen=SIGHTINGS))
+    _observed_delays: deque[float] = field(default_factory=lambda: deque(maxlen=DELAY_SAMPLE_COUNT))
     """For each recent block, the time of the poll that found it minus the block's timestamp."""
     _delay_s: float | None = None
     """The delay from a slot's timestamp to its first poll, or None while polls are not being skipped."""
@@ -50,11 +50,11 @@ class PollSchedule:
         self._head = head
         if previous is not None and head.number == previous.number + 1:
             self._count_gap(head.timestamp - previous.timestamp)
-            self._sightings.append(polled_at - head.timestamp)
+            self._observed_delays.append(polled_at - head.timestamp)
         else:
             # After a reorg, an outage or an endpoint switch, the learned delay may no longer apply.
             self._streak = 0
-            self._sightings.clear()
+            self._observed_delays.clear()
         self._delay_s = self._next_delay_s() if self._is_steady else None
         self._has_missed = False
 
@@ -76,7 +76,7 @@ class PollSchedule:
             if is_steady and gap_s < self._slot_s:
                 self._required = min(2 * self._required, MAX_STREAK)
             self._slot_s, self._streak = gap_s, 1
-            self._sightings.clear()
+            self._observed_delays.clear()
 
     @property
     def _is_steady(self) -> bool:
@@ -87,7 +87,7 @@ class PollSchedule:
         )
 
     def _next_delay_s(self) -> float:
-        earliest = min(self._sightings)
+        earliest = min(self._observed_delays)
         if self._delay_s is None:
             self._earlier_s = EARLIER_S
             return earliest
@@ -95,7 +95,7 @@ class PollSchedule:
             self._earlier_s = EARLIER_S
             delay_s = max(self._delay_s + LATER_S, earliest - self.interval_s)
         else:
-            delay_s = self._sightings[-1] - self._earlier_s
+            delay_s = self._observed_delays[-1] - self._earlier_s
             self._earlier_s = min(2 * self._earlier_s, self._slot_s / 2)
         # The cap prevents a run of late blocks from delaying polls for the punctual blocks that follow.
         return min(delay_s, earliest + MAX_ADDED_S)

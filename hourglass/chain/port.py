@@ -35,7 +35,7 @@ from hourglass.workflow.phases import PhaseType
 if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
     from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
-    from hourglass.chain.endpoints.new_blocks import Heads
+    from hourglass.chain.endpoints.new_blocks import HeadNotifier
     from hourglass.chain.transactions.plan import TransactionPlan
 
 
@@ -131,7 +131,7 @@ class Chain(Protocol):
         ...
 
     @property
-    def heads(self) -> "Heads | None":
+    def heads(self) -> "HeadNotifier | None":
         """The source of new-block notifications, or None if callers must poll."""
         ...
 

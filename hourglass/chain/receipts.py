@@ -5,7 +5,7 @@ from typing import Any
 from hourglass.chain.calls import Receipt, RevertedCall
 from hourglass.chain.codec import Contract
 from hourglass.chain.contract_errors import reason_of
-from hourglass.chain.decoding import events, in_words, named
+from hourglass.chain.decoding import decode_log, events, format_contract_error
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
@@ -55,11 +55,11 @@ def _quantity(raw_receipt: dict[str, Any], name: str) -> int:
 
 
 def _reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCall:
-    _, event_fields = named(machine, log) or ("", {})
+    _, event_fields = decode_log(machine, log) or ("", {})
     index, data = event_fields["index"], event_fields["reason"]
     name, fields = machine.error(data)
     if not name:
         return RevertedCall(
             index, Reason.TRANSACTION_REVERTED, "unknown", "The call may have run out of gas."
         )
-    return RevertedCall(index, reason_of(name, fields), name, in_words(name, fields))
+    return RevertedCall(index, reason_of(name, fields), name, format_contract_error(name, fields))

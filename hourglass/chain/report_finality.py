@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import PhaseCompleted
@@ -34,7 +34,7 @@ async def completed_by(
     Raises:
         ChainError: If the events cannot be read.
     """
-    ranges = in_ranges(
+    ranges = read_in_ranges(
         partial(chain.events_about, execution_id),
         view.started_block,
         last,

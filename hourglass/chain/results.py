@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
-from hourglass.workflow.starting_event import COMPLETED, LOGGED_TOPICS, origin_topics
+from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, origin_topics
 
 
 async def result_of(
@@ -17,7 +17,7 @@ async def result_of(
     if keccak(view.result) == view.result_hash:
         return view.result
     # The contract stores only the hash of a long result, so read the bytes from the event.
-    async for _, events in in_ranges(chain.events, view.started_block, view.block):
+    async for _, events in read_in_ranges(chain.events, view.started_block, view.block):
         for event in (logged.event for logged in events):
             if (
                 isinstance(event, PhaseCompleted)
@@ -33,7 +33,7 @@ async def with_origin(chain: Chain, log: ChainLog) -> ChainLog:
 
     Other logs are returned unchanged, as are logs whose execution the emitting state machine does not know.
     """
-    if log.topics[:1] != (COMPLETED,) or len(log.topics) != LOGGED_TOPICS:
+    if log.topics[:1] != (PHASE_COMPLETED_TOPIC,) or len(log.topics) != LOGGED_TOPIC_COUNT:
         return log
     machine = chain.beside(log.emitter)
     execution = await machine.execution(ExecutionId(log.topics[1]))

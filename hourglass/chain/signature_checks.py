@@ -3,11 +3,11 @@
 from typing import Any
 
 from hourglass.certificate.ecdsa import V_OFFSET, recover_signer
-from hourglass.chain.endpoints.recursion_limit import recursion_limit_kept
+from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest
 
-with recursion_limit_kept():
+with preserve_recursion_limit():
     from eth_account import Account as EthAccount
     from eth_account.typed_transactions.typed_transaction import TypedTransaction
     from hexbytes import HexBytes

@@ -3,13 +3,13 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP
 
 METHOD_NOT_FOUND = -32601
 
 
-async def simulate_block(rpc: Requests, calls: Sequence[Mapping[str, str]]) -> list[Any] | None:
+async def simulate_block(rpc: RpcConnection, calls: Sequence[Mapping[str, str]]) -> list[Any] | None:
     """Return each call's outcome, or None if the endpoint cannot simulate the calls. Raises ChainError.
 
     No single request works with all clients. Some Reth versions reject gas limits whose sum exceeds the block's, and

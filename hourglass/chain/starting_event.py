@@ -5,10 +5,10 @@ from dataclasses import replace
 from hourglass.chain.port import Chain
 from hourglass.chain.results import with_origin
 from hourglass.workflow.identifiers import BlockNumber, TxHash
-from hourglass.workflow.starting_event import StartingEvent, is_result, shortened
+from hourglass.workflow.starting_event import StartingEvent, hash_if_oversized, is_result
 
 
-async def found_on(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, BlockNumber] | None:
+async def find_starting_event(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, BlockNumber] | None:
     """Look up the event that an execution's payload references, and return the full event and its block.
 
     Returns None if the chain has no such event. Raises ChainError if the lookup fails.
@@ -20,4 +20,4 @@ async def found_on(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, B
     if is_result(event.topics):
         log = await with_origin(chain, log)
     whole = replace(event, emitter=log.emitter, topics=log.topics, data=log.data)
-    return (whole, log.block) if shortened(whole) == event else None
+    return (whole, log.block) if hash_if_oversized(whole) == event else None

@@ -10,10 +10,10 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain import decoding
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.shared_reads import JointReads
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.simulated_block import simulate_block
-from hourglass.chain.view_calls import UNNAMED, ContractCalls, as_bytes
+from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, as_bytes
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -46,27 +46,27 @@ class StateReader:
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict, init=False)
-    _describing: JointReads[WorkflowId, RegisteredWorkflow | None] = field(
-        default_factory=JointReads, init=False
+    _workflow_reads: CoalescedReads[WorkflowId, RegisteredWorkflow | None] = field(
+        default_factory=CoalescedReads, init=False
     )
     _tables: dict[int, BoundedCache[TableId, "AnyTable"]] = field(default_factory=dict, init=False)
     """Recently verified operator tables, by curve. A published table never changes."""
-    _reading: JointReads[TableId, "AnyTable"] = field(default_factory=JointReads, init=False)
+    _table_reads: CoalescedReads[TableId, "AnyTable"] = field(default_factory=CoalescedReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
     """The cached address of the BN254 certificate verifier, which never changes."""
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
         """Return a registered workflow, cached. Only a reorg can change it, in which case `phase` evicts it."""
         known = self._workflows.get(wanted)
-        return known or await self._describing.read(wanted, partial(self._read_workflow, wanted))
+        return known or await self._workflow_reads.read(wanted, partial(self._read_workflow, wanted))
 
     async def _read_workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
-        view = await self.calls.read_known("getWorkflow", wanted)
+        view = await self.calls.read_or_none("getWorkflow", wanted)
         if view is None:
             return None
         (phases,) = await self.calls.read("getWorkflowPhases", wanted)
         (options,) = await self.calls.read("getWorkflowOptions", wanted)
-        found = self.calls.understood(lambda parts: decoding.workflow(*parts), (view[0], phases, options))
+        found = self.calls.decode(lambda parts: decoding.workflow(*parts), (view[0], phases, options))
         if definition_hash(found.definition) != found.definition_hash:
             raise ChainError(
                 Reason.CHAIN_UNREACHABLE,
@@ -87,24 +87,24 @@ class StateReader:
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
         """Return the phases selected with `storeHashesOnly`, or None if the state machine lacks that function."""
         try:
-            result = await self.calls.read_known("hashOnlyPhases", workflow_id)
+            result = await self.calls.read_or_none("hashOnlyPhases", workflow_id)
         except RevertedError as error:
-            if error.error_name == UNNAMED:
+            if error.error_name == UNNAMED_ERROR:
                 return None
             raise
         return frozenset() if result is None else decoding.phases_in(result[0], MAX_PHASES)
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
         """Return an execution's state, or None if the execution is unknown."""
-        view = await self.calls.read_known("getExecution", execution_id)
-        return None if view is None else self.calls.understood(decoding.execution, view[0])
+        view = await self.calls.read_or_none("getExecution", execution_id)
+        return None if view is None else self.calls.decode(decoding.execution, view[0])
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """Return a phase's state, read in one call, or None if the execution or phase is unknown."""
-        result = await self.calls.read_known("getPhase", execution_id, phase_index)
+        result = await self.calls.read_or_none("getPhase", execution_id, phase_index)
         if result is None:
             return None
-        view = self.calls.understood(decoding.phase, result[0])
+        view = self.calls.decode(decoding.phase, result[0])
         known = self._workflows.get(view.workflow_id)
         if known is not None and known.definition_hash != view.definition_hash:
             # The ID covers the name and version but not the definition, so a reorg can replace the definition.
@@ -136,12 +136,12 @@ class StateReader:
         views = outcomes[: len(first)] + views
         if not int(speculation_probe["status"], 16):
             return None
-        return self.calls.understood(lambda found: tuple(map(self._phase_in, found)), views)
+        return self.calls.decode(lambda found: tuple(map(self._decode_simulated_phase, found)), views)
 
-    def _phase_in(self, outcome: dict[str, str]) -> PhaseView:
+    def _decode_simulated_phase(self, outcome: dict[str, str]) -> PhaseView:
         if not int(outcome["status"], 16):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        (view,) = self.calls.machine.answer("getPhase", as_bytes(outcome["returnData"]))
+        (view,) = self.calls.machine.decode_result("getPhase", as_bytes(outcome["returnData"]))
         return decoding.phase(view)
 
     async def aggregators(self) -> tuple[Address, ...]:
@@ -158,7 +158,7 @@ class StateReader:
         for known in self._tables.values():
             if table_id in known:
                 return known[table_id]
-        return await self._reading.read(table_id, partial(self._read_and_keep, table_id))
+        return await self._table_reads.read(table_id, partial(self._read_and_cache_table, table_id))
 
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
@@ -177,7 +177,7 @@ class StateReader:
             index for index, (is_stored,) in zip(sorted_indices, results, strict=True) if is_stored
         )
 
-    async def _read_and_keep(self, table_id: TableId) -> "AnyTable":
+    async def _read_and_cache_table(self, table_id: TableId) -> "AnyTable":
         table = await self._read_table(table_id)
         self._tables.setdefault(table.curve, BoundedCache(MAX_TABLES))[table_id] = table
         return table

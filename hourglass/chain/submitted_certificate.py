@@ -14,7 +14,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, MessageHash
 SUBMIT = "submitPhaseResult"
 
 
-def certificate_in(
+def extract_certificate(
     data: bytes,
     completed: PhaseCompleted,
     expected: MessageHash,
@@ -29,12 +29,12 @@ def certificate_in(
         return None
     try:
         *_, encoded = machine.arguments(SUBMIT, data[start:])
-        return checked(encoded, expected, table, backend)
+        return decode_verified_certificate(encoded, expected, table, backend)
     except ValueError:
         return None
 
 
-def checked(
+def decode_verified_certificate(
     encoded: bytes, expected: MessageHash, table: AnyTable, backend: Backend
 ) -> AnyCertificate | None:
     """Decode a certificate and verify it locally. Returns None if it is invalid or does not sign `expected`."""

@@ -8,7 +8,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.transactions.storage_costs import guess_storage_prices
 from hourglass.common.keccak import keccak
@@ -16,20 +16,20 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
 
-SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "big") - 1
+IMPLEMENTATION_SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "big") - 1
 """The proxy's storage slot for the implementation address (ERC-1967)."""
 MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions")
 """Names of the implementation contract and of the helper contracts that it calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
 VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
 """All released contract versions. Each can read the storage of earlier versions, but not necessarily of later ones."""
-STORED_AS = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
+SAME_STORAGE_LAYOUT = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
 """Maps a version to an earlier version with the same storage layout. Such versions can read each other's storage."""
 WITH_NUMBERED_VAULTS = "0.4.0"
 """The first version in which `setFeeVault` assigns the vault a number, which reduces each execution's storage."""
 GAS_OF_CREATION, GAS_OF_BYTE, GAS_OF_UPGRADE = 60_000, 20, 100_000
 """Approximate gas per deployment, per byte of creation code (excluding code storage), and for the upgrade call."""
-READ_ALIKE = ("Upgraded", "Initialized", "Paused", "Unpaused", "RoleGranted", "RoleRevoked")
+VERSION_NEUTRAL_EVENTS = ("Upgraded", "Initialized", "Paused", "Unpaused", "RoleGranted", "RoleRevoked")
 """Events for storage changes that all versions interpret in the same way."""
 
 
@@ -65,7 +65,7 @@ class UpgradePlan:
     upgraders: tuple[Address, ...]
     missing: Mapping[str, bytes]
     """The creation code of the contracts that must be deployed first, by name."""
-    obstacle: str
+    blocker: str
     """The reason why the upgrade must not proceed, or an empty string if it may."""
 
     @property
@@ -95,7 +95,7 @@ class UpgradePlan:
 async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
     """Plan an upgrade to the implementation at `to`, or to this release's if `to` is None. Raises ChainError."""
     newest = await chain.head()
-    current = await present_implementation(chain, newest)
+    current = await current_implementation(chain, newest)
     history = await read_history(chain, newest)
     former = history.implementations[-2:-1]
     before = await implementation_at(chain, former[0]) if former else None
@@ -107,11 +107,11 @@ async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
         missing = {name: code for name, code in codes.items() if not deployed[name]}
     else:
         target, is_current, missing = await implementation_at(chain, to), to == current.address, {}
-    blocker = "" if is_current else await _obstacle(chain, current, target, history, newest)
+    blocker = "" if is_current else await _find_blocker(chain, current, target, history, newest)
     return UpgradePlan(current, None if is_current else target, before, history.upgraders, missing, blocker)
 
 
-async def _obstacle(
+async def _find_blocker(
     chain: EvmChain, current: Implementation, target: Implementation, history: UpgradeHistory, newest: Block
 ) -> str:
     for implementation in (current, target):
@@ -131,7 +131,7 @@ async def _obstacle(
 def is_older(implementation: Implementation, version: str) -> bool:
     """Return True if the implementation's storage layout is older than that of `version`."""
     own_layout, other_layout = (
-        VERSIONS.index(STORED_AS.get(name, name)) for name in (implementation.version, version)
+        VERSIONS.index(SAME_STORAGE_LAYOUT.get(name, name)) for name in (implementation.version, version)
     )
     return own_layout < other_layout
 
@@ -146,13 +146,13 @@ def released_contracts() -> dict[str, bytes]:
     return parts | {MACHINE: load_contract(MACHINE).creation(*addresses)}
 
 
-async def present_implementation(chain: EvmChain, block: Block) -> Implementation:
+async def current_implementation(chain: EvmChain, block: Block) -> Implementation:
     """Return the proxy's implementation at this block. Raises ChainError(CONTRACT_MISSING) if it is not a proxy."""
-    address = Address((await chain.word_at(chain.state_machine, SLOT, block))[-ADDRESS_BYTES:])
+    address = Address((await chain.word_at(chain.state_machine, IMPLEMENTATION_SLOT, block))[-ADDRESS_BYTES:])
     if address == ZERO_ADDRESS:
         raise ChainError(Reason.CONTRACT_MISSING, f"{chain.state_machine} is not an ERC-1967 proxy.")
     return_data = await chain.call_at(chain.state_machine, chain.machine.call("version"), block)
-    return Implementation(address, *chain.machine.answer("version", return_data))
+    return Implementation(address, *chain.machine.decode_result("version", return_data))
 
 
 async def implementation_at(chain: EvmChain, address: Address) -> Implementation:
@@ -198,7 +198,7 @@ async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
     async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
         return await _logs(chain, first, last, topics.values())
 
-    async for _, logs in in_ranges(read, await chain.start_block(), newest.number, size=wide_ranges()):
+    async for _, logs in read_in_ranges(read, await chain.start_block(), newest.number, size=wide_ranges()):
         for log in logs:
             if log.topics[0] == topics["Upgraded"]:
                 upgrades.append((Address(log.topics[1][-ADDRESS_BYTES:]), log.block))
@@ -213,8 +213,8 @@ async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
 
 
 async def _has_stored_since(chain: EvmChain, first: BlockNumber, newest: Block) -> bool:
-    alike = {chain.machine.topic(name) for name in READ_ALIKE}
-    async for _, logs in in_ranges(lambda start, end: _logs(chain, start, end), first, newest.number):
+    alike = {chain.machine.topic(name) for name in VERSION_NEUTRAL_EVENTS}
+    async for _, logs in read_in_ranges(lambda start, end: _logs(chain, start, end), first, newest.number):
         if any(log.topics[0] not in alike for log in logs):
             return True
     return False

@@ -5,18 +5,18 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from hourglass.chain import decoding
-from hourglass.chain.codec import Contract, error_among, load_contract
+from hourglass.chain.codec import Contract, decode_error_with, load_contract
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.endpoints.provider_errors import (
     BLOCK_MISSING,
     OUT_OF_GAS,
     SIMULATION_CODES,
-    pool_refusal,
+    mempool_rejection_reason,
 )
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP
-from hourglass.chain.other_errors import other_error
+from hourglass.chain.other_errors import decode_external_error
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -27,7 +27,7 @@ from hourglass.workflow.trigger_conditions import MultiSig
 
 T = TypeVar("T")
 
-BESIDE = (
+COMPANION_CONTRACTS = (
     "TaskMailbox",
     "Deliveries",
     "RemoteDeliveries",
@@ -39,9 +39,9 @@ BESIDE = (
     "StreamFeed",
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
-UNKNOWN = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
+UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
 """The state machine's errors for unknown IDs. They are treated as "not found" and not as failures."""
-UNNAMED = "unknown"
+UNNAMED_ERROR = "unknown"
 """The error name used for a revert without a known custom error, as when calling a function that does not exist."""
 
 
@@ -49,14 +49,14 @@ UNNAMED = "unknown"
 class ContractCalls:
     """Makes read-only calls to one state machine and other contracts on its chain."""
 
-    rpc: Requests
+    rpc: RpcConnection
     chain_id: ChainId
     state_machine: Address
     machine: Contract
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
         """Call a contract at exactly this block (EIP-1898) and return its return data."""
-        return await self._call_any(to, data, exactly(block))
+        return await self._call_any(to, data, block_hash_param(block))
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block and return its return data."""
@@ -69,13 +69,13 @@ class ContractCalls:
             response = await self.rpc.request("eth_call", transaction, block)
         except RpcRefusedError as error:
             if error.is_revert:
-                from hourglass.workflow.abi_signatures import revert_in
+                from hourglass.workflow.abi_signatures import describe_revert
 
                 # Derive the message from the revert data, because the endpoint's own text differs between clients.
-                revert_text = revert_in(error.data)
-                raise RevertedError(Reason.CALL_REFUSED, UNNAMED, revert_text, error.data) from error
-            raise self.refused("eth_call", error) from error
-        return self.understood(as_bytes, response)
+                revert_text = describe_revert(error.data)
+                raise RevertedError(Reason.CALL_REFUSED, UNNAMED_ERROR, revert_text, error.data) from error
+            raise self.translate_error("eth_call", error) from error
+        return self.decode(as_bytes, response)
 
     async def accepts_approval(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
@@ -91,7 +91,7 @@ class ContractCalls:
         )
         try:
             return_data = await self._call_any(
-                Address.parse(address), call, "latest" if block is None else exactly(block)
+                Address.parse(address), call, "latest" if block is None else block_hash_param(block)
             )
         except RevertedError:
             return False  # releases before 0.6.0 reject the encoding
@@ -101,7 +101,9 @@ class ContractCalls:
         """Return the first block whose events the schedule accepts, or None if the account is not an event schedule."""
         contract = load_contract("EventSchedule")
         try:
-            (since,) = contract.answer("since", await self.call_at(account, contract.call("since"), block))
+            (since,) = contract.decode_result(
+                "since", await self.call_at(account, contract.call("since"), block)
+            )
         except (RevertedError, ValueError):
             return None
         except ChainError as error:
@@ -113,26 +115,28 @@ class ContractCalls:
 
     async def balance_at(self, account: Address, block: Block) -> int:
         """Return the account's balance in wei at exactly this block."""
-        return await self.answer(as_number, "eth_getBalance", str(account), exactly(block))
+        return await self.request_decoded(as_number, "eth_getBalance", str(account), block_hash_param(block))
 
     async def check_id(self) -> None:
         """Raise ChainError(WRONG_CHAIN) if the endpoint does not serve the configured chain."""
-        found = await self.answer(as_number, "eth_chainId")
+        found = await self.request_decoded(as_number, "eth_chainId")
         if found != self.chain_id:
             detail = f"{masked(self.rpc.url)} is chain {found}, not {self.chain_id}."
             raise ChainError(Reason.WRONG_CHAIN, detail)
 
     async def balance(self, account: Address) -> int:
         """Return the account's balance in wei."""
-        return await self.answer(as_number, "eth_getBalance", str(account), "latest")
+        return await self.request_decoded(as_number, "eth_getBalance", str(account), "latest")
 
     async def word_at(self, account: Address, slot: int, block: Block) -> bytes:
         """Return the value of a contract's storage slot at exactly this block."""
-        return await self.answer(as_bytes, "eth_getStorageAt", str(account), hex(slot), exactly(block))
+        return await self.request_decoded(
+            as_bytes, "eth_getStorageAt", str(account), hex(slot), block_hash_param(block)
+        )
 
     async def code(self, address: Address) -> bytes:
         """Return the runtime code at an address, which is empty if there is no contract."""
-        return await self.answer(as_bytes, "eth_getCode", str(address), "latest")
+        return await self.request_decoded(as_bytes, "eth_getCode", str(address), "latest")
 
     async def has_code(self, address: Address) -> bool:
         """Return True if a contract is deployed at the address."""
@@ -145,7 +149,7 @@ class ContractCalls:
         """
         data = await self.call(to, contract.call(function, *arguments))
         try:
-            return contract.answer(function, data)
+            return contract.decode_result(function, data)
         except ValueError as error:
             detail = f"{to} returned an invalid response to {function}."
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
@@ -154,60 +158,70 @@ class ContractCalls:
         """Call a view function of the state machine and return the decoded values."""
         return await self.view(self.machine, self.state_machine, function, *arguments)
 
-    async def read_known(self, function: str, *arguments: Any) -> tuple[Any, ...] | None:
+    async def read_or_none(self, function: str, *arguments: Any) -> tuple[Any, ...] | None:
         """Call a view function of the state machine. Returns None if it reverts because an ID is unknown."""
         try:
             return await self.read(function, *arguments)
         except RevertedError as error:
-            if error.error_name in UNKNOWN:
+            if error.error_name in UNKNOWN_ID_ERRORS:
                 return None
             raise
 
     async def call(self, to: Address, data: bytes, block: BlockNumber | None = None) -> bytes:
         """Call a contract at the given block, by default the latest, and return its return data."""
         at = "latest" if block is None else hex(block)
-        return await self.answer(as_bytes, "eth_call", {"to": str(to), "data": "0x" + data.hex()}, at)
+        return await self.request_decoded(
+            as_bytes, "eth_call", {"to": str(to), "data": "0x" + data.hex()}, at
+        )
 
-    async def answer(self, convert: Callable[[Any], T], method: str, *parameters: Any) -> T:
+    async def request_decoded(self, convert: Callable[[Any], T], method: str, *parameters: Any) -> T:
         """Send an RPC request and decode the result. Raises ChainError, or RevertedError if a contract reverts."""
-        return self.understood(convert, await self.ask(method, *parameters))
+        return self.decode(convert, await self.request(method, *parameters))
 
-    async def ask(self, method: str, *parameters: Any) -> Any:
+    async def request(self, method: str, *parameters: Any) -> Any:
         """Send an RPC request and return the raw result. Raises ChainError, or RevertedError if a contract reverts."""
         try:
             return await self.rpc.request(method, *parameters)
         except RpcRefusedError as error:
-            raise self.refused(method, error) from error
+            raise self.translate_error(method, error) from error
 
-    def understood(self, convert: Callable[[Any], T], found: Any) -> T:
+    def decode(self, convert: Callable[[Any], T], found: Any) -> T:
         """Decode an RPC result with `convert`. Raises ChainError(CHAIN_UNREACHABLE) if the result is malformed."""
         try:
             return convert(found)
-        except decoding.NOT_UNDERSTOOD as error:
+        except decoding.DECODING_ERRORS as error:
             detail = f"{masked(self.rpc.url)} returned a malformed response: {type(error).__name__}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
-    def refused(self, method: str, error: RpcRefusedError) -> ChainError:
+    def translate_error(self, method: str, error: RpcRefusedError) -> ChainError:
         """Convert a JSON-RPC error to a RevertedError if a contract reverted, and otherwise to a ChainError."""
         lacks_state = any(fragment in str(error).lower() for fragment in BLOCK_MISSING)
         simulated = method == "eth_estimateGas" and error.code in SIMULATION_CODES and not lacks_state
         if error.is_revert or simulated:
-            name, fields = self._error(error.data)
+            name, fields = self._decode_error(error.data)
             reason = reason_of(name, fields)
-            if not error.is_revert and pool_refusal(str(error)) is Reason.INSUFFICIENT_FUNDS:
+            if not error.is_revert and mempool_rejection_reason(str(error)) is Reason.INSUFFICIENT_FUNDS:
                 # The contract was never called: the sender's balance is less than the value to send.
                 reason = Reason.INSUFFICIENT_FUNDS
-            return RevertedError(reason, name or UNNAMED, decoding.in_words(name or str(error), fields))
-        reason = pool_refusal(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
+            return RevertedError(
+                reason, name or UNNAMED_ERROR, decoding.format_contract_error(name or str(error), fields)
+            )
+        reason = (
+            mempool_rejection_reason(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
+        )
         return ChainError(reason, f"{masked(self.rpc.url)} on {method}: {error}")
 
-    def _error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
+    def _decode_error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
         """Decode revert data with the state machine's ABI, then other bundled ABIs, then external contracts' errors."""
         name, fields = self.machine.error(data)
-        return (name, fields) if name else error_among(BESIDE, data) or other_error(data)
+        return (
+            (name, fields)
+            if name
+            else decode_error_with(COMPANION_CONTRACTS, data) or decode_external_error(data)
+        )
 
 
-def exactly(block: Block) -> dict[str, Any]:
+def block_hash_param(block: Block) -> dict[str, Any]:
     """Return a JSON-RPC block parameter that selects this canonical block by hash (EIP-1898)."""
     return {"blockHash": "0x" + block.hash.hex(), "requireCanonical": True}
 

@@ -10,17 +10,17 @@ from dataclasses import dataclass, field
 from itertools import pairwise, takewhile
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
-from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.endpoints.new_blocks import Heads
-from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.followed_blocks import (
-    MOST_TOGETHER,
+    MAX_CONCURRENT_BLOCKS,
+    FindCommonAncestor,
     FollowedBlocks,
-    LookBack,
-    Rest,
-    TakeBlocks,
-    TakeRange,
-    TakeRecent,
+    ReadEachBlock,
+    ReadRecentRange,
+    ReadSettledRange,
+    WaitForBlock,
 )
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.poll_schedule import PollSchedule
@@ -34,15 +34,15 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 RETRY_CEILING_S = 5.0
 """Maximum backoff after endpoint failures, so that work resumes soon after the endpoint recovers."""
 
-READ_TWICE = 16
+REREAD_BLOCKS = 16
 """Number of blocks that are read a second time once as many newer blocks follow. Some endpoints publish a block before
 indexing its logs, and report no events. On a fast chain, a range of blocks counts as one.
 """
-MOST_READ_ONCE = 8 * READ_TWICE
+MAX_REREAD_BACKLOG = 8 * REREAD_BLOCKS
 """Maximum backlog of blocks awaiting their second read while the endpoint fails. Older blocks are not read again."""
-UNCHECKED_S = 6
+IDLE_HASH_CHECK_S = 6
 """Seconds between block hash checks on a fast chain while there are no events."""
-BUSY_S = 60
+ACTIVE_WINDOW_S = 60
 """Seconds after an event during which block hashes are checked at every poll, to detect a reorg of that event quickly.
 """
 MIN_POLL_GAP_S = 0.4
@@ -80,7 +80,7 @@ WatchEvent = LoggedEvent | Reorged | HeadAdvanced
 """Anything that `watch` yields for a state machine."""
 
 
-class Followed(Protocol[Logged]):
+class EventSource(Protocol[Logged]):
     """A source of blocks and events for `watch`, such as a `port.Chain` or a TaskMailbox."""
 
     async def head(self) -> Block:
@@ -101,11 +101,11 @@ class Followed(Protocol[Logged]):
 
 
 async def watch(
-    chain: Followed[E],
+    chain: EventSource[E],
     first: BlockNumber,
     poll_interval_s: float,
     confirmations: int = 0,
-    heads: Heads | None = None,
+    heads: HeadNotifier | None = None,
 ) -> AsyncGenerator[E | Reorged | HeadAdvanced, None]:
     """Yield all events from block `first` onward, indefinitely, once their blocks have enough confirmations.
 
@@ -122,7 +122,7 @@ async def watch(
         except ChainError as error:
             if backoff == poll_interval_s:
                 log.warning("chain watcher waits", reason=error.reason.code, detail=error.detail)
-            watcher.give_up_step(is_refused=error.reason is Reason.ENDPOINT_REFUSED)
+            watcher.handle_failure(is_refused=error.reason is Reason.ENDPOINT_REFUSED)
             await asyncio.sleep(backoff)
             backoff = min(backoff * 2, max(RETRY_CEILING_S, poll_interval_s))
             continue
@@ -130,10 +130,10 @@ async def watch(
         for item in seen:
             yield item
         if watcher.caught_up:
-            await watcher.rest(poll_interval_s)
+            await watcher.wait_for_head(poll_interval_s)
 
 
-class _ReadOnce(NamedTuple):
+class _PendingReread(NamedTuple):
     """A range of recent blocks that awaits its second read, with the number of events found in the first read."""
 
     first: BlockNumber
@@ -143,11 +143,11 @@ class _ReadOnce(NamedTuple):
 
 @dataclass(slots=True)
 class _Watcher(Generic[E]):
-    chain: Followed[E]
+    chain: EventSource[E]
     followed: FollowedBlocks
     polls: PollSchedule
     confirmations: int
-    heads: Heads | None = None
+    heads: HeadNotifier | None = None
     head: Block | None = None
     """The head block that the watcher is catching up to, or None once it has caught up."""
     seen: BlockNumber = BlockNumber(0)
@@ -155,25 +155,29 @@ class _Watcher(Generic[E]):
     announced_before: int = 0
     """The notification count of `heads` at the time the head was requested."""
     announced: Block | None = None
-    together: int = MOST_TOGETHER
+    concurrency: int = MAX_CONCURRENT_BLOCKS
     """Number of blocks near the head to read concurrently. Drops to one after a failure, which may be a rate limit."""
     polled_at: float = 0.0
     busy_until: int = 0
     """The block timestamp up to which hashes are checked at every poll."""
-    read_once: list[_ReadOnce] = field(default_factory=list)
-    read_again_at: int = 2 * READ_TWICE
+    read_once: list[_PendingReread] = field(default_factory=list)
+    read_again_at: int = 2 * REREAD_BLOCKS
     """The length of `read_once` at which the oldest entries are read again. Raised after a failed second read."""
 
     @property
     def caught_up(self) -> bool:
         return self.head is None
 
-    def give_up_step(self, is_refused: bool) -> None:
+    def handle_failure(self, is_refused: bool) -> None:
         """Handle an endpoint failure: fetch the head again, and request fewer blocks at a time."""
-        self.head, self.together = None, 1
-        (self.followed.range_size.refused if is_refused else self.followed.range_size.failed)()
+        self.head, self.concurrency = None, 1
+        (
+            self.followed.range_size.record_rejection
+            if is_refused
+            else self.followed.range_size.record_failure
+        )()
 
-    async def rest(self, poll_interval_s: float) -> None:
+    async def wait_for_head(self, poll_interval_s: float) -> None:
         """Wait until a new head block may exist."""
         now = loop_time()
         poll_at = self.polls.next_poll(now)
@@ -194,54 +198,54 @@ class _Watcher(Generic[E]):
             self.seen = self.head.number
         target = BlockNumber(self.head.number - self.confirmations)
         match self.followed.step(self.head, target):
-            case TakeRange(first, last):
-                return await self._take_range(first, last)
-            case TakeBlocks(first, last):
-                return await self._take_blocks(first, last, self.head)
-            case TakeRecent(first, last):
-                return await self._take_recent(first, last, self.head)
-            case LookBack():
-                return await self._look_back(self.head)
-            case Rest():
-                if len(self.read_once) >= self.read_again_at and await self._has_left_out():
-                    return (self._cut_before(self.read_once[0].first),)
+            case ReadSettledRange(first, last):
+                return await self._read_settled_range(first, last)
+            case ReadEachBlock(first, last):
+                return await self._read_each_block(first, last, self.head)
+            case ReadRecentRange(first, last):
+                return await self._read_recent_range(first, last, self.head)
+            case FindCommonAncestor():
+                return await self._handle_reorg(self.head)
+            case WaitForBlock():
+                if len(self.read_once) >= self.read_again_at and await self._has_missed_events():
+                    return (self._rewind_before(self.read_once[0].first),)
                 now, self.head = self.head.timestamp, None
                 return self._announce(now)
 
-    async def _take_range(
+    async def _read_settled_range(
         self, first: BlockNumber, last: BlockNumber
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
         assert self.head is not None
-        if not self.followed.follows(await self._block(first)):
-            return await self._look_back(self.head)
+        if not self.followed.extends_tip(await self._block(first)):
+            return await self._handle_reorg(self.head)
         events = await self.chain.events(first, last)
         self.followed.extend(await self._block(last))
-        self.followed.range_size.answered()
+        self.followed.range_size.record_success()
         self.read_once.clear()
         return events
 
-    async def _take_blocks(
+    async def _read_each_block(
         self, first: BlockNumber, last: BlockNumber, head: Block
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
-        end = min(last + 1, first + self.together)
-        blocks = await all_of(
+        end = min(last + 1, first + self.concurrency)
+        blocks = await gather_or_cancel(
             [self._block(BlockNumber(item)) for item in range(first, min(end, head.number))]
         )
         if end > head.number:
             blocks.append(head)
-        if not self.followed.follows(blocks[0]):
-            return await self._look_back(head)
+        if not self.followed.extends_tip(blocks[0]):
+            return await self._handle_reorg(head)
         # If a reorg happened between two responses, keep only the linked blocks. The next step handles the reorg.
         linked = takewhile(lambda pair: pair[1].parent_hash == pair[0].hash, pairwise(blocks))
         blocks = [blocks[0], *(block for _, block in linked)]
-        found = await all_of([self.chain.events_of(block) for block in blocks])
+        found = await gather_or_cancel([self.chain.events_of(block) for block in blocks])
         for block, events in zip(blocks, found, strict=True):
             self.followed.extend(block)
-            self._note_read(block.number, block, len(events))
-        self.together = MOST_TOGETHER
+            self._record_read(block.number, block, len(events))
+        self.concurrency = MAX_CONCURRENT_BLOCKS
         return tuple(item for events in found for item in events)
 
-    async def _take_recent(
+    async def _read_recent_range(
         self, first: BlockNumber, last: BlockNumber, head: Block
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
         followed, size, count = self.followed, self.followed.range_size, last - first + 1
@@ -255,72 +259,74 @@ class _Watcher(Generic[E]):
             if error.reason is not Reason.ENDPOINT_REFUSED or count == 1:
                 raise
             size.blocks = count
-            size.refused()
+            size.record_rejection()
             return ()
-        is_due = end.timestamp <= self.busy_until or not 0 <= end.timestamp - tip.timestamp < UNCHECKED_S
+        is_due = (
+            end.timestamp <= self.busy_until or not 0 <= end.timestamp - tip.timestamp < IDLE_HASH_CHECK_S
+        )
         if not (events or is_full or is_due):
             followed.unchecked = end
             return ()
         ends = (tip, end) if events else (tip,)
-        canonical = await all_of([self._block(block.number) for block in ends])
+        canonical = await gather_or_cancel([self._block(block.number) for block in ends])
         if any(found.hash != block.hash for found, block in zip(canonical, ends, strict=True)):
-            return await self._look_back(head)
+            return await self._handle_reorg(head)
         if events and unchecked is not None and events[0].block <= unchecked.number:
-            return (self._cut(tip),)
+            return (self._rewind_to(tip),)
         followed.extend(end)
-        self._note_read(first, end, len(events))
+        self._record_read(first, end, len(events))
         if is_full:
-            size.answered()
+            size.record_success()
         return events
 
-    def _note_read(self, first: BlockNumber, last: Block, events: int) -> None:
-        self.read_once.append(_ReadOnce(first, last, events))
+    def _record_read(self, first: BlockNumber, last: Block, events: int) -> None:
+        self.read_once.append(_PendingReread(first, last, events))
         if events:
-            self.busy_until = last.timestamp + BUSY_S
+            self.busy_until = last.timestamp + ACTIVE_WINDOW_S
 
-    async def _has_left_out(self) -> bool:
+    async def _has_missed_events(self) -> bool:
         """Read the oldest unverified blocks a second time, and return True if the first read missed events."""
-        again, rest = self.read_once[:-READ_TWICE], self.read_once[-READ_TWICE:]
+        again, rest = self.read_once[:-REREAD_BLOCKS], self.read_once[-REREAD_BLOCKS:]
         first, last = again[0].first, again[-1].last
         try:
             # Some endpoints limit log queries to 5 or 10 blocks.
-            ranges = in_ranges(self.chain.events, first, last.number)
+            ranges = read_in_ranges(self.chain.events, first, last.number)
             known = sum([len(events) async for _, events in ranges])
             has_more = known > sum(read.events for read in again)
             has_left_out = has_more and (await self._block(last.number)).hash == last.hash
         except ChainError as error:
             log.info("blocks are not read twice yet", reason=error.reason.code, detail=error.detail)
-            self.read_once = self.read_once[-MOST_READ_ONCE:]
-            self.read_again_at = len(self.read_once) + READ_TWICE
+            self.read_once = self.read_once[-MAX_REREAD_BACKLOG:]
+            self.read_again_at = len(self.read_once) + REREAD_BLOCKS
             return False
-        self.read_again_at = 2 * READ_TWICE
+        self.read_again_at = 2 * REREAD_BLOCKS
         if has_left_out:
             log.warning("an endpoint had left out events", first=first, last=last.number)
             return True
         self.read_once = rest
         return False
 
-    def _cut_before(self, number: BlockNumber) -> Reorged:
+    def _rewind_before(self, number: BlockNumber) -> Reorged:
         """Rewind so that this block and all later blocks are processed again."""
-        return self._cut(next(self.followed.kept_until(BlockNumber(number - 1)), None))
+        return self._rewind_to(next(self.followed.blocks_up_to(BlockNumber(number - 1)), None))
 
-    def _cut(self, ancestor: Block | None) -> Reorged:
-        first_removed = self.followed.cut(ancestor)
+    def _rewind_to(self, ancestor: Block | None) -> Reorged:
+        first_removed = self.followed.rewind_to(ancestor)
         self.read_once = [read for read in self.read_once if read.last.number < first_removed]
         return Reorged(first_removed)
 
-    async def _look_back(self, head: Block) -> tuple[E | Reorged | HeadAdvanced, ...]:
+    async def _handle_reorg(self, head: Block) -> tuple[E | Reorged | HeadAdvanced, ...]:
         tip = self.followed.tip
         ancestor = None
-        for kept in list(self.followed.kept_until(head.number)):
+        for kept in list(self.followed.blocks_up_to(head.number)):
             if (await self._block(kept.number)).hash == kept.hash:
                 ancestor = kept
                 break
-        if tip is None or ancestor == next(self.followed.kept_until(head.number), None):
+        if tip is None or ancestor == next(self.followed.blocks_up_to(head.number), None):
             # No processed block up to the head was replaced. The head may have moved, so fetch it again.
             self.head = None
             return ()
-        return (self._cut(ancestor),)
+        return (self._rewind_to(ancestor),)
 
     async def _block(self, number: BlockNumber) -> Block:
         block = await self.chain.block(number)

@@ -10,20 +10,20 @@ from typing import Annotated
 import typer
 
 from hourglass import __version__
-from hourglass.cli.commands import Root
+from hourglass.cli.commands import RootGroup
 from hourglass.cli.common.exit_codes import Exit, exit_code
-from hourglass.cli.common.output import complain, print_anything
+from hourglass.cli.common.output import enable_ascii_fallback, print_error
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.errors import HourglassError
 
-INTERRUPTED = 130
+EXIT_INTERRUPTED = 130
 """The exit code that shells expect after Ctrl-C."""
-FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
+DISK_FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 """Error numbers for a full disk or an exceeded disk quota."""
 
 app = typer.Typer(
     name="hourglass",
-    cls=Root,
+    cls=RootGroup,
     help="Run multi-phase workflows for EigenLayer AVSs, with each phase certified by a stake quorum.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
@@ -49,7 +49,7 @@ def root(
     """
 
 
-def _cause(error: Exception) -> Exception:
+def _unwrap_error(error: Exception) -> Exception:
     """Unwrap exception groups to their first error, and convert file errors to ConfigError."""
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
@@ -58,7 +58,7 @@ def _cause(error: Exception) -> Exception:
     return error
 
 
-def _tell_mined_calls() -> None:
+def _print_mined_calls() -> None:
     """Print the transactions that were already mined, because a failed command may have spent money."""
     sending = sys.modules.get("hourglass.cli.common.sending")
     if sending is not None and (summary := sending.mined_calls_text()):
@@ -69,25 +69,25 @@ def main() -> None:
     """Run the CLI. Failures are reported as error messages with a suggested fix instead of tracebacks."""
     # Skip garbage collection at exit, which takes about 0.2 s after large imports.
     atexit.register(gc.freeze)
-    print_anything()
+    enable_ascii_fallback()
     try:
         app()
     except KeyboardInterrupt:
         typer.echo("Stopped.", err=True)
-        _tell_mined_calls()
-        sys.exit(INTERRUPTED)
+        _print_mined_calls()
+        sys.exit(EXIT_INTERRUPTED)
     except Exception as raised:
-        error = _cause(raised)
+        error = _unwrap_error(raised)
         if isinstance(error, HourglassError):
-            complain(str(error))
-            _tell_mined_calls()
+            print_error(str(error))
+            _print_mined_calls()
             sys.exit(exit_code(error))
-        if isinstance(error, OSError) and error.errno in FULL:
-            complain("The disk is full, so the output is incomplete. → Free some space.")
+        if isinstance(error, OSError) and error.errno in DISK_FULL_ERRNOS:
+            print_error("The disk is full, so the output is incomplete. → Free some space.")
             sys.exit(Exit.FAILED)
         if os.environ.get("HOURGLASS_TRACEBACK"):
             raise
-        complain(
+        print_error(
             f"{type(error).__name__}: {error}\n→ This is a bug. Run the command again with HOURGLASS_TRACEBACK=1 "
             "and report what it prints.",
             "Unexpected error:",

@@ -15,7 +15,7 @@ from typer.core import TyperCommand, TyperGroup
 from hourglass.cli.common.help_pages import Command, Group
 
 
-class Entry(NamedTuple):
+class CommandEntry(NamedTuple):
     """A top-level command or command group."""
 
     target: str
@@ -26,128 +26,130 @@ class Entry(NamedTuple):
 
 SECTIONS = {
     "Workflow authors": {
-        "new": Entry(
+        "new": CommandEntry(
             "hourglass.cli.project.new:new",
             "Create a project with a workflow, contracts, tests, and a schedule or trigger.",
         ),
-        "dev": Entry(
+        "dev": CommandEntry(
             "hourglass.cli.local.dev:dev",
             "Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.",
         ),
-        "demo": Entry(
+        "demo": CommandEntry(
             "hourglass.cli.local.demo:demo",
             "Run an example service on a local network of five operators, one of them faulty.",
         ),
-        "workflow": Entry(
+        "workflow": CommandEntry(
             "hourglass.cli.workflow.app:app",
             "Validate, draw, register, execute, trigger and cancel workflows.",
         ),
-        "schedule": Entry(
+        "schedule": CommandEntry(
             "hourglass.cli.schedule.app:app", "Run workflows on a schedule or on events, and list past runs."
         ),
-        "deploy": Entry(
+        "deploy": CommandEntry(
             "hourglass.cli.deploy.app:app",
             "Deploy contracts that consume results or start executions, and upgrade the state machine. Existing "
             "deployments are reused.",
         ),
-        "consumer": Entry(
+        "consumer": CommandEntry(
             "hourglass.cli.consumer.app:consumer",
             "Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.",
         ),
-        "stream": Entry(
+        "stream": CommandEntry(
             "hourglass.cli.executions.stream:stream",
             'Print each new value of a `keep="latest"` phase until Ctrl-C.',
         ),
-        "fees": Entry(
+        "fees": CommandEntry(
             "hourglass.cli.fees.app:app",
             "Show workflow prices, claim and withdraw earned fees, and fund deliveries.",
         ),
-        "cover": Entry(
+        "cover": CommandEntry(
             "hourglass.cli.insurance.app:app", "Insure executions against failure or a missed deadline."
         ),
-        "trust": Entry(
+        "trust": CommandEntry(
             "hourglass.cli.project.trust:trust",
             "Trust a discovered file or folder that belongs to another user or references external secrets.",
         ),
     },
     "Node operators": {
-        "agent": Entry("hourglass.cli.nodes.agent:app", "Run an operator's agent."),
-        "aggregator": Entry(
+        "agent": CommandEntry("hourglass.cli.nodes.agent:app", "Run an operator's agent."),
+        "aggregator": CommandEntry(
             "hourglass.cli.nodes.aggregator:app", "Run an aggregator, and rotate its account."
         ),
-        "signer": Entry(
+        "signer": CommandEntry(
             "hourglass.cli.nodes.signer:app", "Run a remote signer that holds an operator's keys."
         ),
-        "performer": Entry("hourglass.cli.nodes.performer:app", "Serve Python handlers as a gRPC performer."),
-        "keys": Entry(
+        "performer": CommandEntry(
+            "hourglass.cli.nodes.performer:app", "Serve Python handlers as a gRPC performer."
+        ),
+        "keys": CommandEntry(
             "hourglass.cli.keys.app:app",
             "Create, import, export, inspect, register and rotate operator keys.",
         ),
-        "journal": Entry(
+        "journal": CommandEntry(
             "hourglass.cli.nodes.journal:app",
             "Inspect or migrate an operator's journal (its slashing-protection database).",
         ),
-        "bus": Entry(
+        "bus": CommandEntry(
             "hourglass.cli.bus.app:app", "Manage the message bus's keys, TLS certificates and permissions."
         ),
-        "network": Entry(
+        "network": CommandEntry(
             "hourglass.cli.nodes.network_init:app", "Set up a network whose nodes are started separately."
         ),
-        "config": Entry(
+        "config": CommandEntry(
             "hourglass.cli.config.app:app", "Validate a node's settings, and show the source of each value."
         ),
-        "alerts": Entry("hourglass.cli.nodes.alerts:app", "Test the alert webhook."),
-        "evidence": Entry(
+        "alerts": CommandEntry("hourglass.cli.nodes.alerts:app", "Test the alert webhook."),
+        "evidence": CommandEntry(
             "hourglass.cli.operators.evidence:app",
             "Verify evidence of double-signing, and submit it for slashing.",
         ),
     },
     "Diagnostics": {
-        "status": Entry(
+        "status": CommandEntry(
             "hourglass.cli.executions.status:status",
             "List executions, or show one execution's phases with their state, signers, stake and transactions.",
         ),
-        "why": Entry(
+        "why": CommandEntry(
             "hourglass.cli.executions.why:why",
             "Explain why a phase is stalled or failed, and why operators did not sign.",
         ),
-        "logs": Entry(
+        "logs": CommandEntry(
             "hourglass.cli.executions.execution_logs:logs",
             "Show the events of an execution or a workflow in causal order.",
         ),
-        "debug": Entry(
+        "debug": CommandEntry(
             "hourglass.cli.executions.debug:debug",
             "Explain timed-out phase attempts, optionally for one execution, task or workflow.",
         ),
-        "export": Entry(
+        "export": CommandEntry(
             "hourglass.cli.executions.export:export",
             "Export an execution's chain events and bus messages to a file for `hourglass replay`.",
         ),
-        "replay": Entry(
+        "replay": CommandEntry(
             "hourglass.cli.executions.replay:replay",
             "Replay a recorded execution offline, and compare the outcome with the recording.",
         ),
-        "health": Entry(
+        "health": CommandEntry(
             "hourglass.cli.nodes.health:health",
             "Check whether a node is ready. If not, print the failing checks and exit with 1.",
         ),
-        "doctor": Entry(
+        "doctor": CommandEntry(
             "hourglass.cli.doctor.app:doctor", "Diagnose a running or stopped node, and suggest fixes."
         ),
-        "operator": Entry("hourglass.cli.operators.score:app", "Show operators' participation."),
+        "operator": CommandEntry("hourglass.cli.operators.score:app", "Show operators' participation."),
     },
     "Contributors and tooling": {
-        "sim": Entry(
+        "sim": CommandEntry(
             "hourglass.devtools.simulator.command:sim",
             "Run the nodes in a deterministic simulation with fault injection, and check invariants at every "
             "step.",
         ),
-        "bench": Entry(
+        "bench": CommandEntry(
             "hourglass.devtools.bench.app:app",
             "Benchmark certificates, phases, deliveries, gas, the web console, RPC endpoints and monitoring "
             "overhead.",
         ),
-        "devkit": Entry(
+        "devkit": CommandEntry(
             "hourglass.cli.devkit.app:app",
             "Run a DevKit project's scripts. Called by `devkit avs`, not directly.",
         ),
@@ -159,12 +161,12 @@ DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
 
 
-class OnDemand(Mapping[str, Any]):
+class LazyCommands(Mapping[str, Any]):
     """A mapping of command names to commands that imports each command on first access."""
 
     def __getitem__(self, name: str) -> Any:
         """Raises KeyError for an unknown command."""
-        return _made(name, COMMANDS[name])
+        return _load_command(name, COMMANDS[name])
 
     def __iter__(self) -> Iterator[str]:
         return iter(COMMANDS)
@@ -174,28 +176,28 @@ class OnDemand(Mapping[str, Any]):
 
 
 @cache
-def _made(name: str, entry: Entry) -> Any:
+def _load_command(name: str, entry: CommandEntry) -> Any:
     # Imported here so that listing the commands does not load their shared code.
-    from hourglass.cli.common.context import with_options
+    from hourglass.cli.common.context import wrap_command
 
     module, _, attribute = entry.target.partition(":")
     target = getattr(import_module(module), attribute)
     wrapper = typer.Typer(rich_markup_mode="rich")
     if isinstance(target, typer.Typer):
         for command in target.registered_commands:
-            command.callback, command.cls = with_options(command.callback), Command
+            command.callback, command.cls = wrap_command(command.callback), Command
         wrapper.add_typer(target, name=name, cls=Group, help=entry.summary, no_args_is_help=True)
     else:
-        wrapper.command(name=name, cls=Command)(with_options(target))
+        wrapper.command(name=name, cls=Command)(wrap_command(target))
     return typer.main.get_group(wrapper).commands[name]
 
 
-class Root(Group):
+class RootGroup(Group):
     """The root command group of the `hourglass` CLI."""
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
-        self.commands: Any = OnDemand()
+        self.commands: Any = LazyCommands()
 
     def get_command(self, ctx: Context, cmd_name: str) -> TyperCommand | TyperGroup | None:
         """Import a command. Fail with a usage error if it belongs to the developer tools and they are missing."""

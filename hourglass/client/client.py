@@ -14,21 +14,21 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.new_blocks import Heads
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import require_web3
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Spending
 from hourglass.client import registering
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
-from hourglass.client.execution import Execution, index_of, start
-from hourglass.client.following import Result, follow, newest
-from hourglass.client.paying import account_from
+from hourglass.client.execution import Execution, phase_index_in, start
+from hourglass.client.following import Result, cursor_at_head, follow_results
+from hourglass.client.paying import resolve_account
 from hourglass.client.registering import Registration
-from hourglass.client.reports import SignedReport, signed_report
-from hourglass.client.streaming import Streamed, proofs
+from hourglass.client.reports import SignedReport, fetch_signed_report
+from hourglass.client.streaming import Streamed, verified_proofs
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import AsyncWeb3, Web3Requests
 
 T = TypeVar("T")
-NOT_OPEN = "The client is not connected: use it in `async with`."
+NOT_CONNECTED_MESSAGE = "The client is not connected: use it in `async with`."
 
 
 class Client:
@@ -148,11 +148,11 @@ class Client:
             structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))
         async with AsyncExitStack() as stack:
             requests = await stack.enter_async_context(open_web3(self._rpc, self._request_timeout_s))
-            chain = await _open(MonotonicReads(requests), self._state_machine)
+            chain = await _connect_chain(MonotonicReads(requests), self._state_machine)
             if isinstance(self._rpc, str) and not is_http(self._rpc):
-                chain.heads = Heads([partial(new_heads, self._rpc, self._request_timeout_s)])
+                chain.heads = HeadNotifier([partial(new_heads, self._rpc, self._request_timeout_s)])
                 stack.push_async_callback(chain.heads.close)
-            account = account_from(self._account, requests)
+            account = resolve_account(self._account, requests)
             sender = None
             if account is not None:
                 spending = Spending(max_fee_gwei=self._max_fee_gwei)
@@ -173,7 +173,7 @@ class Client:
     def w3(self) -> "AsyncWeb3[Any]":
         """The underlying `AsyncWeb3`, for other calls on the same chain. Raises ConfigError if not connected."""
         if self._requests is None:
-            raise ConfigError(Reason.INVALID_CONFIG, NOT_OPEN)
+            raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
         return self._requests.w3
 
     async def register(
@@ -197,7 +197,7 @@ class Client:
                 client lacks the `deliveries` or `reports` address.
             ChainError: An RPC request or a transaction failed.
         """
-        chain, sender = self._connection.chain, self._connection.paying
+        chain, sender = self._connection.chain, self._connection.required_sender
         sources = tuple(map(Address.parse, trigger_sources))
         deliveries = None if self._deliveries is None else EvmDeliveries(chain, self._deliveries)
         reports = None if self._reports is None else EvmReports(chain, self._reports)
@@ -224,8 +224,8 @@ class Client:
                 definition, or the fee exceeds `max_fee`.
             ChainError: An RPC request or the transaction failed, or an operator set has no valid operator table.
         """
-        sender = self._connection.paying
-        registered = await self._registered(workflow, creator)
+        sender = self._connection.required_sender
+        registered = await self._require_registered(workflow, creator)
         started = await start(self._connection.chain, sender, registered, payload, max_fee)
         return Execution(started, workflow, self._connection)
 
@@ -293,14 +293,14 @@ class Client:
             ```
         """
         if after is None and from_start:
-            cursor = Cursor(await self._connection.until(self._connection.chain.start_block))
+            cursor = Cursor(await self._connection.poll_until(self._connection.chain.start_block))
         else:
             cursor = Cursor.parse(after or await self.cursor(workflow, phase))
         sender = self._connection.sender
         creator_address = (
             Address.parse(creator) if creator else None if sender is None else sender.account.address
         )
-        followed = follow(self._connection, workflow, phase, cursor, creator_address, until_now)
+        followed = follow_results(self._connection, workflow, phase, cursor, creator_address, until_now)
         async with aclosing(followed) as results:
             async for result in results:
                 yield result
@@ -337,10 +337,10 @@ class Client:
                 print(update.time, update.value)
             ```
         """
-        registered = await self._registered(workflow, creator)
+        registered = await self._require_registered(workflow, creator)
         value_type: Any = phase.value_type
         async with aclosing(
-            proofs(self._connection, registered, index_of(workflow, phase), payload)
+            verified_proofs(self._connection, registered, phase_index_in(workflow, phase), payload)
         ) as proven:
             async for proof in proven:
                 signed = proof.signed
@@ -370,13 +370,13 @@ class Client:
                 Reason.INVALID_CONFIG, "Pass the address of the Deliveries contract as `deliveries`."
             )
         deliveries = EvmDeliveries(self._connection.chain, self._deliveries)
-        index = index_of(execution.workflow, phase)
+        index = phase_index_in(execution.workflow, phase)
         result = await deliveries.result_of(execution.id, index)
         if result is None:
             raise ConfigError(Reason.CALL_REFUSED, f"Phase {phase.name!r} has no result.")
         arguments = DeliveryArguments(execution.id, index, await deliveries.number_of(execution.id), result)
         request = self._sources.aggregators, self._sources.token, chain_id, arguments
-        return await asyncio.to_thread(signed_report, *request)
+        return await asyncio.to_thread(fetch_signed_report, *request)
 
     async def cursor(self, workflow: Workflow, phase: Phase[Any]) -> str:
         """Return a cursor positioned after all current results of a phase.
@@ -394,16 +394,18 @@ class Client:
             ConfigError: The phase belongs to another workflow.
             ChainError: An RPC request failed.
         """
-        return str(await newest(self._connection, workflow, phase))
+        return str(await cursor_at_head(self._connection, workflow, phase))
 
     @property
     def _connection(self) -> Connection:
         if self._opened is None:
-            raise ConfigError(Reason.INVALID_CONFIG, NOT_OPEN)
+            raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
         return self._opened
 
-    async def _registered(self, workflow: Workflow, creator: str | None) -> RegisteredWorkflow:
-        creator_address = Address.parse(creator) if creator else self._connection.paying.account.address
+    async def _require_registered(self, workflow: Workflow, creator: str | None) -> RegisteredWorkflow:
+        creator_address = (
+            Address.parse(creator) if creator else self._connection.required_sender.account.address
+        )
         registered = await self._connection.chain.latest_workflow(creator_address, workflow.name)
         if registered is None:
             detail = f"{creator_address} has registered no workflow {workflow.name!r}."
@@ -417,7 +419,7 @@ class Client:
         return registered
 
 
-async def _open(requests: Requests, state_machine: Address) -> EvmChain:
+async def _connect_chain(requests: RpcConnection, state_machine: Address) -> EvmChain:
     """Connect to the state machine on the endpoint's chain. Raises ChainError(CONTRACT_MISSING) if it is absent."""
     try:
         chain_id = ChainId(int(await requests.request("eth_chainId"), 16))

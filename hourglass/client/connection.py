@@ -6,17 +6,17 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.sources import Sources
 
 T = TypeVar("T")
-RETRY_CEILING_S = 5.0
+MAX_BACKOFF_S = 5.0
 """Maximum backoff between retries while the RPC endpoint is down, unless the poll interval is longer."""
-PASSES = UNANSWERED | {Reason.ENDPOINT_REFUSED}
+TRANSIENT_REASONS = RETRYABLE_RPC_REASONS | {Reason.ENDPOINT_REFUSED}
 """Transient errors that are retried, such as an endpoint outage or a lagging node."""
 
 LATEST = "latest"
@@ -42,10 +42,10 @@ class Connection:
         """A view of the chain at the latest block with enough confirmations. Results are read from this view."""
         if not self.confirmations:
             return self.chain
-        return replace(self.chain, rpc=Confirmed(self.chain.rpc, self.confirmations))
+        return replace(self.chain, rpc=ConfirmedRequests(self.chain.rpc, self.confirmations))
 
     @property
-    def paying(self) -> TransactionSender:
+    def required_sender(self) -> TransactionSender:
         """The transaction sender. Raises ConfigError(KEY_UNUSABLE) if the client has no account."""
         if self.sender is None:
             raise ConfigError(
@@ -53,18 +53,18 @@ class Connection:
             )
         return self.sender
 
-    async def until(self, read: Callable[[], Awaitable[T | None]]) -> T:
+    async def poll_until(self, read: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `read` until it returns a value other than None, retrying transient RPC errors with backoff."""
         delay_s = self.poll_interval_s
         while True:
             try:
                 value = await read()
             except ChainError as error:
-                if error.reason not in PASSES:
+                if error.reason not in TRANSIENT_REASONS:
                     raise
                 if delay_s == self.poll_interval_s:
                     log.warning("client waits for the chain", reason=error.reason.code, detail=error.detail)
-                delay_s = min(2 * delay_s, max(RETRY_CEILING_S, self.poll_interval_s))
+                delay_s = min(2 * delay_s, max(MAX_BACKOFF_S, self.poll_interval_s))
             else:
                 if value is not None:
                     return value
@@ -73,10 +73,10 @@ class Connection:
 
 
 @dataclass(frozen=True, slots=True)
-class Confirmed:
+class ConfirmedRequests:
     """A read-only RPC wrapper that resolves "latest" to `confirmations` blocks before the head block."""
 
-    rpc: Requests
+    rpc: RpcConnection
     confirmations: int
 
     @property

@@ -14,7 +14,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, ExecutionId
 
 VERSION = "1"
-EXECUTION_BYTES, RESULT_BYTES = 16, 8
+EXECUTION_PREFIX_BYTES, RESULT_HASH_PREFIX_BYTES = 16, 8
 """Lengths of the execution ID prefix and result hash prefix that identify a result in a cursor."""
 
 
@@ -36,47 +36,50 @@ class Cursor:
     first: BlockNumber
     settled_depth: int = field(default=SETTLED_DEPTH, compare=False)
     """The depth in blocks that is considered safe from reorgs, derived from the chain's block time."""
-    _told: dict[bytes, KnownResult] = field(default_factory=dict)
+    _yielded: dict[bytes, KnownResult] = field(default_factory=dict)
     """The yielded results, keyed by execution ID prefix."""
 
     def add(self, execution_id: ExecutionId, result: bytes, block: BlockNumber) -> bool:
         """Record a result mined in `block`. Return True if it has not been yielded before."""
         if block < self.first:
             return False
-        key, seen = execution_id[:EXECUTION_BYTES], KnownResult(keccak(result)[:RESULT_BYTES], block)
-        before = self._told.get(key)
-        self._told[key] = seen
+        key, seen = (
+            execution_id[:EXECUTION_PREFIX_BYTES],
+            KnownResult(keccak(result)[:RESULT_HASH_PREFIX_BYTES], block),
+        )
+        before = self._yielded.get(key)
+        self._yielded[key] = seen
         self.advance(block)
         return before is None or before.result != seen.result
 
     def replaces(self, execution_id: ExecutionId, result: bytes) -> bool:
         """Return True if a different result of this execution was yielded before a reorg. Call this before `add`."""
-        before = self._told.get(execution_id[:EXECUTION_BYTES])
-        return before is not None and before.result != keccak(result)[:RESULT_BYTES]
+        before = self._yielded.get(execution_id[:EXECUTION_PREFIX_BYTES])
+        return before is not None and before.result != keccak(result)[:RESULT_HASH_PREFIX_BYTES]
 
     def advance(self, block: BlockNumber) -> None:
         """Record that all blocks before `block` were read, and drop entries that are too deep to be reorged."""
         self.first = max(self.first, BlockNumber(block - self.settled_depth))
-        self._told = {
+        self._yielded = {
             key: known
-            for key, known in self._told.items()
+            for key, known in self._yielded.items()
             if known.block is None or known.block >= self.first
         }
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Handle a reorg that replaced every block from `first_removed` on."""
-        for key, known in self._told.items():
+        for key, known in self._yielded.items():
             if known.block is not None and known.block >= first_removed:
-                self._told[key] = KnownResult(known.result, None)
+                self._yielded[key] = KnownResult(known.result, None)
 
     def __str__(self) -> str:
-        entries = b"".join(key + known.result for key, known in self._told.items())
+        entries = b"".join(key + known.result for key, known in self._yielded.items())
         return f"{VERSION}:{self.first}:{urlsafe_b64encode(entries).decode('ascii')}"
 
     @classmethod
     def parse(cls, text: str) -> Self:
         """Parse the string form of a cursor. Raises ConfigError(INVALID_CONFIG) if it is malformed."""
-        size = EXECUTION_BYTES + RESULT_BYTES
+        size = EXECUTION_PREFIX_BYTES + RESULT_HASH_PREFIX_BYTES
         try:
             version, first, entries = text.split(":")
             raw = urlsafe_b64decode(entries)
@@ -87,5 +90,7 @@ class Cursor:
             raise ConfigError(Reason.INVALID_CONFIG, f"{text[:80]!r} is not a cursor: {error}.") from error
         for start in range(0, len(raw), size):
             entry = raw[start : start + size]
-            cursor._told[entry[:EXECUTION_BYTES]] = KnownResult(entry[EXECUTION_BYTES:], None)
+            cursor._yielded[entry[:EXECUTION_PREFIX_BYTES]] = KnownResult(
+                entry[EXECUTION_PREFIX_BYTES:], None
+            )
         return cursor

@@ -14,7 +14,7 @@ from hourglass.chain.results import result_of
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client.connection import Connection
-from hourglass.client.paying import Tell, ignore_fee, pay
+from hourglass.client.paying import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
@@ -28,10 +28,10 @@ from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 T = TypeVar("T")
-UNKNOWN_S = 30.0
+UNKNOWN_EXECUTION_GRACE_S = 30.0
 """Seconds to wait for an unknown execution to appear. The endpoint may lag, or a reorg may mine it again later."""
 
-EXPLAINING_S = 5.0
+EXPLANATION_TIMEOUT_S = 5.0
 """The timeout for explaining a failure, in seconds. It is added to the caller's own timeout."""
 
 
@@ -72,9 +72,9 @@ class Execution:
             ConfigError: The phase belongs to another workflow, or the execution does not exist or runs a different
                 version.
         """
-        index = index_of(self.workflow, phase)
+        index = phase_index_in(self.workflow, phase)
         definition = self.workflow.compile()
-        data = await self._until(lambda: self._result(definition, index), timeout_s)
+        data = await self._poll_with_timeout(lambda: self._read_result(definition, index), timeout_s)
         return phase.result_type.decode(data)
 
     async def ended(self, timeout_s: float | None = None) -> ExecutionStatus:
@@ -90,7 +90,7 @@ class Execution:
             TimeoutError: The timeout elapsed. The message explains what the execution is waiting for.
             ConfigError: The execution does not exist.
         """
-        return (await self._until(self._end, timeout_s)).status
+        return (await self._poll_with_timeout(self._read_if_ended, timeout_s)).status
 
     async def trigger(self, phase: Phase[Any], data: bytes = b"") -> None:
         """Trigger a CONDITIONAL phase with `triggered_by="source"`. The client's account must be a trigger source.
@@ -103,7 +103,9 @@ class Execution:
             RevertedError: The contract rejected the trigger.
             ConfigError: The client is read-only, or the phase belongs to another workflow.
         """
-        await self._connection.paying.send(Trigger(self.id, index_of(self.workflow, phase), data))
+        await self._connection.required_sender.send(
+            Trigger(self.id, phase_index_in(self.workflow, phase), data)
+        )
 
     async def cancel(self) -> None:
         """Cancel the execution. Only the account that started it may do so.
@@ -112,7 +114,7 @@ class Execution:
             RevertedError: The contract rejected the cancellation.
             ConfigError: The client is read-only.
         """
-        await self._connection.paying.send(CancelExecution(self.id))
+        await self._connection.required_sender.send(CancelExecution(self.id))
 
     async def why(self) -> str:
         """Explain what the execution is waiting for, or why it failed, like `hourglass why`.
@@ -122,14 +124,14 @@ class Execution:
         Returns:
             The explanation. If the chain cannot be read, the text says so and no exception is raised.
         """
-        return (await self._explained()).sentence
+        return (await self._explain()).sentence
 
     # ── Waiting ───────────────────────────────────────────────────────────────────────────────────────
 
-    async def _until(self, read: Callable[[], Awaitable[T | None]], timeout_s: float | None) -> T:
+    async def _poll_with_timeout(self, read: Callable[[], Awaitable[T | None]], timeout_s: float | None) -> T:
         try:
             async with asyncio.timeout(timeout_s) as limit:
-                return await self._connection.until(read)
+                return await self._connection.poll_until(read)
         except TimeoutError as error:
             if not limit.expired():
                 raise
@@ -137,16 +139,16 @@ class Execution:
                 f"Execution {self} is still running after {timeout_s} s. {await self.why()}"
             ) from error
 
-    async def _end(self) -> ExecutionView | None:
-        return if_ended(await self._view())
+    async def _read_if_ended(self) -> ExecutionView | None:
+        return if_ended(await self._read_execution())
 
-    async def _result(self, definition: WorkflowDefinition, index: PhaseIndex) -> bytes | None:
+    async def _read_result(self, definition: WorkflowDefinition, index: PhaseIndex) -> bytes | None:
         """Return the phase's raw result, or None if the phase may still produce one."""
         # Read the execution before the phase, so that the phase's state is at least as recent.
-        execution = await self._view()
+        execution = await self._read_execution()
         if execution is None:
             return None
-        phase = await self._phase(definition, index)
+        phase = await self._read_phase(definition, index)
         while phase.status is not PhaseStatus.COMPLETED:
             fallback = definition.phases[index].fallback
             if execution.status is ExecutionStatus.RUNNING and index not in execution.resolved:
@@ -157,10 +159,10 @@ class Execution:
             has_failed = phase.status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED)
             if has_failed and fallback is not None:
                 index = fallback
-                phase = await self._phase(definition, index)
+                phase = await self._read_phase(definition, index)
                 continue
             if execution.status in (ExecutionStatus.FAILED, ExecutionStatus.CANCELLED):
-                raise await self._failure()
+                raise await self._build_failure_error()
             name = definition.phases[index].name
             raise NoResultError(f"Phase {name!r} of execution {self} ended without a result.")
         result = await result_of(self._connection.confirmed, self.id, index, phase)
@@ -169,20 +171,20 @@ class Execution:
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
         return result
 
-    async def _failure(self) -> ExecutionError:
-        explanation = await self._explained()
+    async def _build_failure_error(self) -> ExecutionError:
+        explanation = await self._explain()
         return ExecutionError(explanation.cause or Reason.FORGOTTEN, explanation.sentence)
 
-    async def _explained(self) -> Explanation:
+    async def _explain(self) -> Explanation:
         try:
-            async with asyncio.timeout(EXPLAINING_S):
+            async with asyncio.timeout(EXPLANATION_TIMEOUT_S):
                 log = EventLog(self._connection.chain)
                 await log.read_execution(self.id)
                 return await explain_execution(log, self._connection.sources, self.id)
         except (ChainError, ConfigError, TimeoutError) as error:
             return Explanation(f"The cause is unknown: {str(error) or 'the RPC request timed out.'}", None)
 
-    async def _view(self) -> ExecutionView | None:
+    async def _read_execution(self) -> ExecutionView | None:
         """Return the execution's state, or None if its start is not confirmed yet.
 
         Raises ConfigError(UNKNOWN_NAME) if the execution stays unknown for `UNKNOWN_EXECUTION_GRACE_S` seconds.
@@ -194,11 +196,11 @@ class Execution:
         now = asyncio.get_running_loop().time()
         if self._unknown_since is None:
             self._unknown_since = now
-        if now - self._unknown_since > UNKNOWN_S:
+        if now - self._unknown_since > UNKNOWN_EXECUTION_GRACE_S:
             raise ConfigError(Reason.UNKNOWN_NAME, f"The chain has no execution {self}.")
         return None
 
-    async def _phase(self, definition: WorkflowDefinition, index: PhaseIndex) -> PhaseView:
+    async def _read_phase(self, definition: WorkflowDefinition, index: PhaseIndex) -> PhaseView:
         view = await self._connection.confirmed.phase(self.id, index)
         if view is None:
             raise ChainError(
@@ -216,13 +218,13 @@ def if_ended(view: ExecutionView | None) -> ExecutionView | None:
     return None if view is None or view.status is ExecutionStatus.RUNNING else view
 
 
-async def until_ended(connection: Connection, execution_id: ExecutionId) -> ExecutionView:
+async def wait_until_ended(connection: Connection, execution_id: ExecutionId) -> ExecutionView:
     """Wait until an execution ends, retrying while the RPC endpoint is down."""
 
     async def read() -> ExecutionView | None:
         return if_ended(await connection.confirmed.execution(execution_id))
 
-    return await connection.until(read)
+    return await connection.poll_until(read)
 
 
 async def start(
@@ -231,7 +233,7 @@ async def start(
     workflow: RegisteredWorkflow,
     payload: bytes,
     max_fee: str | None = None,
-    tell: Tell = ignore_fee,
+    tell: FeeCallback = ignore_fee,
 ) -> ExecutionId:
     """Pay the fee, start an execution and return its ID.
 
@@ -243,13 +245,13 @@ async def start(
     if vault is not None:
         phases = len(workflow.definition.phases)
         price = await vault.quote(workflow.workflow_id, sender.account.address, payload, phases)
-        value_wei, _ = await pay(chain, sender, vault, price, max_fee, tell)
+        value_wei, _ = await prepare_fee_payment(chain, sender, vault, price, max_fee, tell)
     receipt = await sender.send(ExecuteWorkflow(workflow.workflow_id, payload, value_wei))
     (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
     return started.execution_id
 
 
-def index_of(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:
+def phase_index_in(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:
     """Return the phase's index. Raises ConfigError(UNKNOWN_NAME) if the phase belongs to another workflow."""
     if not any(phase is candidate for candidate in workflow.phases):
         raise ConfigError(Reason.UNKNOWN_NAME, f"{phase.name!r} is not a phase of {workflow.name!r}.")

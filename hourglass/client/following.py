@@ -7,13 +7,13 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Generic, TypeVar
 
-from hourglass.chain.block_time import SETTLED, measure_block_s
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.block_time import SETTLED_SPAN, measure_block_s
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block, ExecutionView
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
-from hourglass.client.execution import Execution, index_of
+from hourglass.client.execution import Execution, phase_index_in
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
@@ -25,14 +25,14 @@ from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 T = TypeVar("T")
-MOST_CONTRADICTIONS = 30
+MAX_STATE_MISMATCHES = 30
 """How many times contract state may disagree with an event before this is an error. A lagging endpoint causes a few
 mismatches.
 """
 
-BEHIND_S = 10.0
+CURSOR_CATCH_UP_TIMEOUT_S = 10.0
 """Seconds to wait for an endpoint to catch up with a cursor, before assuming that the cursor is from another chain."""
-MOST_KNOWN = 10_000
+EXECUTION_CACHE_SIZE = 10_000
 """The size of the cache of relevant phases per execution, which avoids RPC requests for other phases' results."""
 UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 
@@ -70,12 +70,12 @@ class Result(Generic[T]):
         return f"{self.time:%Y-%m-%d %H:%M:%S} UTC  {self.value!r}  for {self.payload!r}  {self.execution}"
 
 
-async def newest(connection: Connection, workflow: Workflow, phase: Phase[Any]) -> Cursor:
+async def cursor_at_head(connection: Connection, workflow: Workflow, phase: Phase[Any]) -> Cursor:
     """Return a cursor positioned after all current results of the phase."""
-    indices = workflow.compile().stand_ins(index_of(workflow, phase))
+    indices = workflow.compile().fallback_chain(phase_index_in(workflow, phase))
     head, depth = await _head_and_depth(connection)
     cursor = Cursor(BlockNumber(max(0, head - depth)), depth)
-    async for _, events in in_ranges(connection.confirmed.events, cursor.first, head):
+    async for _, events in read_in_ranges(connection.confirmed.events, cursor.first, head):
         for logged in events:
             if isinstance(logged.event, PhaseCompleted) and logged.event.phase_index in indices:
                 cursor.add(logged.event.execution_id, logged.event.result, logged.block)
@@ -85,10 +85,10 @@ async def newest(connection: Connection, workflow: Workflow, phase: Phase[Any]) 
 async def _head_and_depth(connection: Connection) -> tuple[BlockNumber, int]:
     """Return the latest confirmed block number, and the depth in blocks that is safe from reorgs."""
     head = await connection.confirmed.head()
-    return head.number, SETTLED.blocks(await measure_block_s(connection.confirmed, head))
+    return head.number, SETTLED_SPAN.blocks(await measure_block_s(connection.confirmed, head))
 
 
-async def follow(
+async def follow_results(
     connection: Connection,
     workflow: Workflow,
     phase: Phase[T],
@@ -100,9 +100,9 @@ async def follow(
 
     Raises ConfigError(INVALID_CONFIG) if the cursor is beyond the head block.
     """
-    await _reach(connection, cursor)
-    _, cursor.settled_depth = await connection.until(lambda: _head_and_depth(connection))
-    versions = Versions(workflow.compile(), index_of(workflow, phase), creator)
+    await _wait_for_cursor_block(connection, cursor)
+    _, cursor.settled_depth = await connection.poll_until(lambda: _head_and_depth(connection))
+    versions = PhaseVersionMatcher(workflow.compile(), phase_index_in(workflow, phase), creator)
     chain, indices_by_execution = connection.confirmed, dict[ExecutionId, tuple[PhaseIndex, ...]]()
     async with aclosing(watch(chain, cursor.first, connection.poll_interval_s, heads=chain.heads)) as events:
         async for update in events:
@@ -117,12 +117,14 @@ async def follow(
                     completed.phase_index
                     in indices_by_execution.get(completed.execution_id, (completed.phase_index,))
                 ):
-                    confirmed = await _standing(connection, update, completed)
+                    confirmed = await _confirm_event(connection, update, completed)
                     if confirmed is None:
                         continue
                     view, block = confirmed
-                    registered = await connection.until(lambda view=view: chain.workflow(view.workflow_id))  # type: ignore[misc]
-                    if len(indices_by_execution) == MOST_KNOWN:
+                    registered = await connection.poll_until(
+                        lambda view=view: chain.workflow(view.workflow_id)
+                    )  # type: ignore[misc]
+                    if len(indices_by_execution) == EXECUTION_CACHE_SIZE:
                         indices_by_execution.clear()
                     indices_by_execution[completed.execution_id] = versions.indices(registered)
                     if completed.phase_index not in indices_by_execution[completed.execution_id]:
@@ -153,12 +155,12 @@ async def follow(
                     pass
 
 
-async def _reach(connection: Connection, cursor: Cursor) -> None:
+async def _wait_for_cursor_block(connection: Connection, cursor: Cursor) -> None:
     """Wait for the endpoint to reach the cursor's block. Raises ConfigError(INVALID_CONFIG) on timeout."""
     clock = asyncio.get_running_loop().time
     since = clock()
-    while (head := (await connection.until(connection.confirmed.head)).number) < cursor.first:
-        if clock() - since > BEHIND_S:
+    while (head := (await connection.poll_until(connection.confirmed.head)).number) < cursor.first:
+        if clock() - since > CURSOR_CATCH_UP_TIMEOUT_S:
             detail = (
                 f"The cursor is at block {cursor.first}, but the head block is {head}. "
                 "The cursor is probably from another chain: delete it to start again."
@@ -167,7 +169,7 @@ async def _reach(connection: Connection, cursor: Cursor) -> None:
         await asyncio.sleep(connection.poll_interval_s)
 
 
-async def _standing(
+async def _confirm_event(
     connection: Connection, logged: LoggedEvent, completed: PhaseCompleted
 ) -> tuple[ExecutionView, Block] | None:
     """Wait until contract state confirms the event, and return its execution and block, or None after a reorg.
@@ -189,7 +191,7 @@ async def _standing(
         if execution is not None and block is not None and state_matches:
             return ((execution, block),)
         contradictions += 1
-        if contradictions > MOST_CONTRADICTIONS:
+        if contradictions > MAX_STATE_MISMATCHES:
             detail = (
                 f"The result in an event of execution 0x{completed.execution_id.hex()} does not match the contract's "
                 "state."
@@ -197,12 +199,12 @@ async def _standing(
             raise ChainError(Reason.ENDPOINTS_DISAGREE, detail)
         return None
 
-    (confirmed,) = await connection.until(look)
+    (confirmed,) = await connection.poll_until(look)
     return confirmed
 
 
 @dataclass(frozen=True, slots=True)
-class Versions:
+class PhaseVersionMatcher:
     """Locates a phase in other registered versions of a workflow.
 
     Anyone can register a workflow with the same name. A definition that differs in more than timeouts and attempt
@@ -216,16 +218,16 @@ class Versions:
     def indices(self, registered: RegisteredWorkflow) -> tuple[PhaseIndex, ...]:
         """Return the indices of the phase and its fallbacks in `registered`, or () if that workflow does not match."""
         definition = registered.definition
-        if _without_times(definition) == _without_times(self.definition):
-            return definition.stand_ins(self.index)
+        if _without_time_limits(definition) == _without_time_limits(self.definition):
+            return definition.fallback_chain(self.index)
         names = [phase.name for phase in definition.phases]
         name = self.definition.phases[self.index].name
         if registered.creator != self.creator or definition.name != self.definition.name or name not in names:
             return ()
-        return definition.stand_ins(PhaseIndex(names.index(name)))
+        return definition.fallback_chain(PhaseIndex(names.index(name)))
 
 
-def _without_times(definition: WorkflowDefinition) -> WorkflowDefinition:
+def _without_time_limits(definition: WorkflowDefinition) -> WorkflowDefinition:
     phases = (
         replace(phase, timeout_s=0, options=replace(phase.options, max_attempts=0))
         for phase in definition.phases

@@ -16,7 +16,7 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import Web3Requests
 
-Tell = Callable[[str], None]
+FeeCallback = Callable[[str], None]
 """A callback that receives the formatted fee before it is paid."""
 
 
@@ -24,13 +24,13 @@ def ignore_fee(fee: str) -> None:
     """Do nothing. This is the default fee callback."""
 
 
-async def pay(
+async def prepare_fee_payment(
     chain: EvmChain,
     sender: TransactionSender,
     vault: FeeVault,
     price: Price,
     max_fee: str | None,
-    tell: Tell,
+    tell: FeeCallback,
     taken_by: Address | None = None,
 ) -> tuple[int, str]:
     """Prepare a fee payment. Return the wei to send with the call, and the formatted price.
@@ -39,8 +39,8 @@ async def pay(
     collects the fee. Raises ConfigError(FEE_NOT_MET), before sending anything, if the price exceeds `max_fee`.
     """
     currency = await currency_of(chain, price.token)
-    formatted_price = currency.shown(price.amount)
-    if max_fee is not None and price.amount > currency.parsed(max_fee, "The limit of the fee"):
+    formatted_price = currency.format_amount(price.amount)
+    if max_fee is not None and price.amount > currency.parse_amount(max_fee, "The limit of the fee"):
         raise ConfigError(Reason.FEE_NOT_MET, f"The fee is {formatted_price}, and the limit is {max_fee}.")
     if price.amount:
         tell(formatted_price)
@@ -52,7 +52,7 @@ async def pay(
     return 0, formatted_price
 
 
-def account_from(given: Any, requests: "Web3Requests") -> SigningAccount | None:
+def resolve_account(given: Any, requests: "Web3Requests") -> SigningAccount | None:
     """Convert the client's `account` argument to a signing account, or return None if there is no account.
 
     Raises ConfigError(KEY_UNUSABLE) for an invalid value. The message never includes the key.

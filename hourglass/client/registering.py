@@ -11,13 +11,13 @@ from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.registration import match_storage, require_hash_storage
 from hourglass.chain.registration import register as register_next
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.client.paying import Tell, ignore_fee, pay
+from hourglass.client.paying import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.delivery.contracts.consumers import name_consumers
-from hourglass.extensions.delivery.contracts.remote_consumers import name_remote_consumers
+from hourglass.extensions.delivery.contracts.consumers import set_consumers
+from hourglass.extensions.delivery.contracts.remote_consumers import set_remote_consumers
 from hourglass.extensions.delivery.contracts.reports import EvmReports
-from hourglass.project.contract_addresses import require_own_chain
+from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import WorkflowRegistered
@@ -52,7 +52,7 @@ async def register(
     trigger_sources: tuple[Address, ...] = (),
     max_fee: str | None = None,
     again: bool = False,
-    tell: Tell = ignore_fee,
+    tell: FeeCallback = ignore_fee,
     deliveries: EvmDeliveries | None = None,
     reports: EvmReports | None = None,
     other_chains: Iterable[int] = (),
@@ -77,36 +77,36 @@ async def register(
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     consumers = b"".join(consumer.account for consumer in definition.consumers.values())
     registration = calldata(chain.machine, RegisterWorkflow(definition, trigger_sources))
-    require_own_chain(registration + consumers, chain.chain_id)
+    check_addresses_match_chain(registration + consumers, chain.chain_id)
     await require_hash_storage(chain, definition)
     latest = await chain.latest_workflow(sender.account.address, definition.name)
-    if latest is not None and not again and _is_same(latest, definition, trigger_sources):
+    if latest is not None and not again and _is_already_registered(latest, definition, trigger_sources):
         gas_used = await match_storage(sender, latest.workflow_id, definition)
         if gas_used is not None:
-            gas_used += await name_consumers(sender, deliveries, latest.workflow_id, definition)
-            gas_used += await name_remote_consumers(
+            gas_used += await set_consumers(sender, deliveries, latest.workflow_id, definition)
+            gas_used += await set_remote_consumers(
                 sender, reports, latest.workflow_id, definition, other_chains
             )
-            return _registration(latest, False, gas_used)
+            return _build_registration(latest, False, gas_used)
     vault, value_wei, fee = await FeeVault.find(chain), 0, ""
     if vault is not None:
         schedule = await vault.schedule()
         price = Price(schedule.token, schedule.workflow_fee)
-        value_wei, fee = await pay(chain, sender, vault, price, max_fee, tell)
+        value_wei, fee = await prepare_fee_payment(chain, sender, vault, price, max_fee, tell)
     registered = await register_next(sender, definition, trigger_sources, value_wei)
-    consumer_gas = await name_consumers(sender, deliveries, registered.event.workflow_id, definition)
-    consumer_gas += await name_remote_consumers(sender, reports, registered.event.workflow_id, definition)
-    return _registration(registered.event, True, registered.gas_used + consumer_gas, fee)
+    consumer_gas = await set_consumers(sender, deliveries, registered.event.workflow_id, definition)
+    consumer_gas += await set_remote_consumers(sender, reports, registered.event.workflow_id, definition)
+    return _build_registration(registered.event, True, registered.gas_used + consumer_gas, fee)
 
 
-def _is_same(
+def _is_already_registered(
     latest: RegisteredWorkflow, definition: WorkflowDefinition, sources: tuple[Address, ...]
 ) -> bool:
     has_same_hash = latest.definition_hash == definition_hash(definition)
     return has_same_hash and set(latest.authorized_triggers) == set(sources)
 
 
-def _registration(
+def _build_registration(
     workflow: RegisteredWorkflow | WorkflowRegistered, is_new: bool, gas_used: int, fee: str = ""
 ) -> Registration:
     return Registration(

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.extensions.delivery.status_client import ask_report
+from hourglass.extensions.delivery.status_client import fetch_report
 from hourglass.reasons import Reason
 
 
@@ -16,13 +16,13 @@ class SignedReport(NamedTuple):
     certificate: bytes
 
 
-def signed_report(
+def fetch_signed_report(
     aggregators: Sequence[str], token: str, chain_id: int, arguments: DeliveryArguments
 ) -> SignedReport:
     """Return the report from the first aggregator that provides it. Raises ConfigError(CALL_REFUSED) if all fail."""
     errors = []
     for url in aggregators:
-        response = ask_report(url, chain_id, arguments, token)
+        response = fetch_report(url, chain_id, arguments, token)
         if not isinstance(response, str):
             return SignedReport(*response)
         errors.append(f"{url}: {response}")

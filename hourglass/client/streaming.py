@@ -30,17 +30,17 @@ if TYPE_CHECKING:
     from aiohttp import ClientSession
 
 T = TypeVar("T")
-RETRY_S = 1.0
+RECONNECT_DELAY_S = 1.0
 """Seconds to wait before reconnecting to an aggregator that disconnected or has no value yet."""
-SILENCE_S = 45.0
+READ_TIMEOUT_S = 45.0
 """The read timeout. Aggregators send keep-alives, so a longer silence means that the connection is dead."""
 MAX_LINE_BYTES = 256 * 1024
 """The maximum length of a line in an aggregator's event stream."""
-DATA = b"data:"
+SSE_DATA_PREFIX = b"data:"
 """The prefix of a data line in a server-sent event."""
-LEAD_S = 60
+MAX_FUTURE_SKEW_S = 60
 """The maximum number of seconds that a value's timestamp may be in the future. `StreamFeed` uses the same limit."""
-MOST_KNOWN = 64
+ATTEMPT_CACHE_SIZE = 64
 """The number of phase attempts whose signing parameters are cached."""
 
 log = Logger()
@@ -70,7 +70,7 @@ class Streamed(Generic[T]):
 
 
 @dataclass(slots=True)
-class StreamChecks:
+class StreamVerifier:
     """Verifies the proofs of one stream's values, using only on-chain data."""
 
     chain: EvmChain
@@ -78,7 +78,7 @@ class StreamChecks:
     phase_index: PhaseIndex
     payload: bytes
     _views: BoundedCache[tuple[ExecutionId, Attempt], PhaseView] = field(
-        default_factory=lambda: BoundedCache(MOST_KNOWN)
+        default_factory=lambda: BoundedCache(ATTEMPT_CACHE_SIZE)
     )
 
     async def check(self, proof: StreamProof) -> None:
@@ -107,7 +107,10 @@ class StreamChecks:
             detail = f"The value's time {signed_at} is after its execution's deadline, {view.deadline}."
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         # A local chain's clock may have been moved forward.
-        if signed_at > time.time() + LEAD_S and signed_at > (await self.chain.head()).timestamp + LEAD_S:
+        if (
+            signed_at > time.time() + MAX_FUTURE_SKEW_S
+            and signed_at > (await self.chain.head()).timestamp + MAX_FUTURE_SKEW_S
+        ):
             raise RefusedError(Reason.CERTIFICATE_REJECTED, f"The value's time {signed_at} is in the future.")
 
     async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
@@ -122,11 +125,11 @@ class StreamChecks:
 
 
 @dataclass(slots=True)
-class _Newest:
+class _LatestValue:
     """The latest verified value from any aggregator, shared between the reader tasks and the consumer."""
 
     proof: StreamProof | None = None
-    news: asyncio.Event = field(default_factory=asyncio.Event)
+    updated: asyncio.Event = field(default_factory=asyncio.Event)
     failure: BaseException | None = None
     """The exception that terminated a reader task, if any."""
 
@@ -134,14 +137,14 @@ class _Newest:
     def time(self) -> int:
         return 0 if self.proof is None else self.proof.signed.time
 
-    def ended(self, reader: "asyncio.Task[None]") -> None:
+    def on_reader_done(self, reader: "asyncio.Task[None]") -> None:
         """Record a reader task's exception and wake the consumer, which re-raises it."""
         if not reader.cancelled():
             self.failure = reader.exception()
-            self.news.set()
+            self.updated.set()
 
 
-async def proofs(
+async def verified_proofs(
     connection: Connection, registered: RegisteredWorkflow, phase_index: PhaseIndex, payload: bytes
 ) -> AsyncGenerator[StreamProof, None]:
     """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
@@ -161,24 +164,24 @@ async def proofs(
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
-    checks = StreamChecks(connection.chain, registered, phase_index, payload)
-    token, latest = connection.sources.token, _Newest()
+    checks = StreamVerifier(connection.chain, registered, phase_index, payload)
+    token, latest = connection.sources.token, _LatestValue()
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     query = {"phase": definition.name, "payload": "0x" + payload.hex()}
     path = f"/streams/0x{registered.workflow_id.hex()}/events"
-    timeout = aiohttp.ClientTimeout(total=None, connect=RETRY_S * 5, sock_read=SILENCE_S)
+    timeout = aiohttp.ClientTimeout(total=None, connect=RECONNECT_DELAY_S * 5, sock_read=READ_TIMEOUT_S)
     async with aiohttp.ClientSession(
         headers=headers, timeout=timeout, read_bufsize=MAX_LINE_BYTES
     ) as session:
         readers = []
         for url in urls:
-            reader = asyncio.create_task(_read(session, url + path, query, checks, latest))
-            reader.add_done_callback(latest.ended)
+            reader = asyncio.create_task(_read_aggregator(session, url + path, query, checks, latest))
+            reader.add_done_callback(latest.on_reader_done)
             readers.append(reader)
         try:
             while True:
-                await latest.news.wait()
-                latest.news.clear()
+                await latest.updated.wait()
+                latest.updated.clear()
                 if latest.failure is not None:
                     raise latest.failure
                 if latest.proof is not None:
@@ -189,8 +192,8 @@ async def proofs(
             await asyncio.gather(*readers, return_exceptions=True)
 
 
-async def _read(
-    session: "ClientSession", url: str, query: dict[str, str], checks: StreamChecks, latest: _Newest
+async def _read_aggregator(
+    session: "ClientSession", url: str, query: dict[str, str], checks: StreamVerifier, latest: _LatestValue
 ) -> None:
     """Read and verify values from one aggregator, reconnecting indefinitely."""
     from aiohttp import ClientError
@@ -202,22 +205,22 @@ async def _read(
                 if response.status != HTTPStatus.OK:
                     raise ValueError((await response.text())[:200])
                 async for line in response.content:
-                    if line.startswith(DATA):
-                        proof = _proof_in(line[len(DATA) :])
+                    if line.startswith(SSE_DATA_PREFIX):
+                        proof = _parse_proof(line[len(SSE_DATA_PREFIX) :])
                         if proof.signed.time > latest.time:
                             await checks.check(proof)
                         if proof.signed.time > latest.time:
                             latest.proof = proof
-                            latest.news.set()
+                            latest.updated.set()
         except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
             error_text = f"{type(error).__name__}: {error}"
             if error_text != last_error:
                 log.warning("an aggregator tells no value", url=url, error=error_text)
             last_error = error_text
-        await asyncio.sleep(RETRY_S)
+        await asyncio.sleep(RECONNECT_DELAY_S)
 
 
-def _proof_in(event: bytes) -> StreamProof:
+def _parse_proof(event: bytes) -> StreamProof:
     """Parse the proof from an event's JSON data. Raises ValueError or RecursionError if the data is malformed."""
     match json.loads(event):
         case {"proof": str(proof)}:

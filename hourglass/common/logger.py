@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-_set_ups: list[Callable[[], None]] = []
+_setup_callbacks: list[Callable[[], None]] = []
 """Logging setup functions that run before the first log line."""
 
 
 def before_first_line(set_up: Callable[[], None]) -> None:
     """Register a function that configures logging just before the first log line."""
-    _set_ups.append(set_up)
+    _setup_callbacks.append(set_up)
 
 
 class Logger:
@@ -30,8 +30,8 @@ class Logger:
         return structlog.get_logger()
 
     def __getattr__(self, method: str) -> Any:
-        while _set_ups:
-            _set_ups.pop()()
+        while _setup_callbacks:
+            _setup_callbacks.pop()()
         return getattr(self._structlog, method)
 
 
@@ -42,18 +42,18 @@ MAX_KINDS = 1_024
 
 
 @dataclass(slots=True)
-class RepeatedLines:
+class LogRateLimiter:
     """Rate-limits repeated log lines with exponential backoff, so that peers cannot flood a node's log."""
 
     clock: Callable[[], float] = time.monotonic
-    _ends: float = 0.0
+    _period_ends_at: float = 0.0
     _times: Counter[Hashable] = field(default_factory=Counter)
 
     def times(self, kind: Hashable) -> int:
         """Count an occurrence. Return the count if the line should be logged (the 1st, 2nd, 4th, 8th …), else 0."""
         now = self.clock()
-        if now >= self._ends:
-            self._ends = now + PERIOD_S
+        if now >= self._period_ends_at:
+            self._period_ends_at = now + PERIOD_S
             self._times.clear()
         if kind not in self._times and len(self._times) >= MAX_KINDS:
             kind = None

@@ -8,7 +8,7 @@ from aggregator.metrics import METRICS as CORE_METRICS
 from hourglass.chain.past_events import EventContract
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports
-from hourglass.extensions.delivery.extension import DeliveryExtension, OtherChain
+from hourglass.extensions.delivery.extension import DeliveryExtension, DestinationChain
 from hourglass.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
 from hourglass.extensions.delivery.sponsorship import DeliveryPayers
 from hourglass.extensions.schedules.contracts.port import Schedules
@@ -23,7 +23,7 @@ def aggregator_extensions(
     *,
     deliveries: Deliveries | None = None,
     reports: Reports | None = None,
-    other_chains: Sequence[OtherChain] = (),
+    other_chains: Sequence[DestinationChain] = (),
     payers: DeliveryPayers | None = None,
     schedules: Schedules | None = None,
     schedule_creations: EventContract | None = None,

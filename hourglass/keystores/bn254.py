@@ -18,18 +18,18 @@ from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import (
     CIPHER,
     KEY_BYTES,
-    MALFORMED,
+    MALFORMED_ERRORS,
     SCRYPT_N,
     Checksum,
     aes,
-    check_named,
+    check_supported,
     decrypt,
     decrypt_v3,
     derive,
     encrypt_v3,
     parse,
     scrypt_parameters,
-    unusable,
+    unusable_key_error,
 )
 
 CURVE = "bn254"
@@ -54,12 +54,14 @@ def kind_of(keystore: Mapping[str, Any]) -> Bn254Keystore:
     """The keystore's format. Raises ConfigError(KEY_UNUSABLE) if it is not a BN254 keystore."""
     crypto = keystore.get("crypto")
     if not isinstance(crypto, dict):
-        raise unusable("The file is not a BLS keystore: `crypto` is missing.")
+        raise unusable_key_error("The file is not a BLS keystore: `crypto` is missing.")
     _check_curve(keystore)
     if "kdfparams" not in crypto:
         return Bn254Keystore.EIP2335
     if keystore.get("address") and "publicKey" not in keystore and "pubKey" not in keystore:
-        raise unusable("The file is a keystore of an Ethereum account (secp256k1), not of a BLS key.")
+        raise unusable_key_error(
+            "The file is a keystore of an Ethereum account (secp256k1), not of a BLS key."
+        )
     return Bn254Keystore.LEGACY
 
 
@@ -80,7 +82,7 @@ def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool =
                 stored = keystore.get("publicKey", keystore.get("pubKey"))
         secret = SecretKey(int.from_bytes(plaintext, "big") % SUBGROUP_ORDER)
         if stored is None and is_named:
-            raise unusable(
+            raise unusable_key_error(
                 "The keystore does not include its public key: convert it with `hourglass keys import --kind "
                 "bn254`."
             )
@@ -88,12 +90,14 @@ def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool =
             _check_public(stored, secret.public_key(backend))
     except ConfigError:
         raise
-    except MALFORMED as error:
-        raise unusable("The file is not a readable BLS keystore: a field is missing or damaged.") from error
+    except MALFORMED_ERRORS as error:
+        raise unusable_key_error(
+            "The file is not a readable BLS keystore: a field is missing or damaged."
+        ) from error
     return secret
 
 
-def scalar_in(text: str) -> int:
+def parse_scalar(text: str) -> int:
     """Parse an unencrypted key: 64 hexadecimal digits (with or without 0x) or a decimal number. Raises ValueError.
 
     A 64-character string of only decimal digits is read as decimal, the convention of BN254 tools.
@@ -148,8 +152,8 @@ def _encrypt_eip2335(secret: bytes, password: str, salt: bytes, iv: bytes, scryp
 
 def _decrypt_eip2335(crypto: Mapping[str, Any], password: str) -> bytes:
     cipher, checksum, kdf = crypto["cipher"], crypto["checksum"], crypto["kdf"]
-    check_named("cipher", cipher["function"], CIPHER)
-    check_named("checksum", checksum["function"], Checksum.SHA256.value)
+    check_supported("cipher", cipher["function"], CIPHER)
+    check_supported("checksum", checksum["function"], Checksum.SHA256.value)
     stored = (Checksum.SHA256, checksum["message"])
     return decrypt(
         kdf["function"],
@@ -170,10 +174,12 @@ def _normalized(password: str) -> bytes:
 def _check_curve(keystore: Mapping[str, Any]) -> None:
     declared = keystore.get("curveType") or keystore.get("curve")
     if declared is not None and declared != CURVE:
-        raise unusable(f"The keystore's key is on the curve {declared!r}, but operators sign on {CURVE!r}.")
+        raise unusable_key_error(
+            f"The keystore's key is on the curve {declared!r}, but operators sign on {CURVE!r}."
+        )
     public = keystore.get("pubkey") or keystore.get("publicKey")
     if isinstance(public, str) and len(public.removeprefix("0x")) in BLS12_381_KEY_DIGITS:
-        raise unusable(
+        raise unusable_key_error(
             f"The keystore's public key is on BLS12-381, like a validator's, but operators sign on {CURVE!r}."
         )
 
@@ -184,4 +190,6 @@ def _check_public(stored: str, computed: PublicKey) -> None:
     # The checksum does not cover the IV, so only this comparison detects a file that decrypts to the wrong key.
     in_decimal = f"e([{computed.g1.x},{computed.g1.y}])"
     if declared not in (g2, g1, computed.key_data.hex(), compressed(computed.g1).hex(), in_decimal):
-        raise unusable(f"The keystore's public key is {declared or 'missing'}, but the key inside has {g2}.")
+        raise unusable_key_error(
+            f"The keystore's public key is {declared or 'missing'}, but the key inside has {g2}."
+        )

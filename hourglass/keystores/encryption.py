@@ -40,7 +40,7 @@ MAX_SECRET_BYTES = 128
 MAX_KEYSTORE_BYTES = 64 * 1024
 CIPHER = "aes-128-ctr"
 PBKDF2_FUNCTION = "hmac-sha256"
-MALFORMED = (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
+MALFORMED_ERRORS = (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
 """The exceptions that reading a field of untrusted JSON may raise."""
 
 
@@ -59,13 +59,13 @@ class Checksum(Enum):
 def parse(data: bytes) -> Mapping[str, Any]:
     """Parse a keystore file as a JSON object. Raises ConfigError(KEY_UNUSABLE)."""
     if len(data) > MAX_KEYSTORE_BYTES:
-        raise unusable(f"A keystore has at most {MAX_KEYSTORE_BYTES} bytes, not {len(data)}.")
+        raise unusable_key_error(f"A keystore has at most {MAX_KEYSTORE_BYTES} bytes, not {len(data)}.")
     try:
         document = json.loads(data)
-    except MALFORMED as error:
-        raise unusable("The file is not a keystore: it is not JSON.") from error
+    except MALFORMED_ERRORS as error:
+        raise unusable_key_error("The file is not a keystore: it is not JSON.") from error
     if not isinstance(document, dict):
-        raise unusable("The file is not a keystore: it is not a JSON object.")
+        raise unusable_key_error("The file is not a keystore: it is not a JSON object.")
     return document
 
 
@@ -85,21 +85,21 @@ def decrypt(
     key = derive(kdf, parameters, password)
     kind, stored = checksum
     if not hmac.compare_digest(kind.compute(key, encrypted), from_hex(stored)):
-        raise unusable("The password is wrong.")
+        raise unusable_key_error("The password is wrong.")
     return aes(key, iv_bytes, encrypted)
 
 
-def without_capitals(fields: Mapping[str, Any]) -> dict[str, Any]:
+def lowercase_keys(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Lower-case all field names recursively. MyEtherWallet and other tools wrote `Crypto`."""
     return {
-        name.lower(): without_capitals(value) if isinstance(value, dict) else value
+        name.lower(): lowercase_keys(value) if isinstance(value, dict) else value
         for name, value in fields.items()
     }
 
 
 def decrypt_v3(crypto: Mapping[str, Any], password: str) -> bytes:
     """Decrypt the `crypto` object of an Ethereum version 3 keystore. Raises the same errors as `decrypt`."""
-    check_named("cipher", crypto["cipher"], CIPHER)
+    check_supported("cipher", crypto["cipher"], CIPHER)
     return decrypt(
         crypto["kdf"],
         crypto["kdfparams"],
@@ -132,18 +132,20 @@ def derive(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
     _check_bound("salt", len(salt), MAX_SALT_BYTES)
     _check_bound("derived key", length, MAX_DERIVED_BYTES)
     if length < KEY_BYTES:
-        raise unusable(f"The keystore's derived key has {length} bytes; at least {KEY_BYTES} are required.")
+        raise unusable_key_error(
+            f"The keystore's derived key has {length} bytes; at least {KEY_BYTES} are required."
+        )
     match kdf:
         case "scrypt":
             n, r, p = (_number(parameters, name) for name in ("n", "r", "p"))
             return _scrypt(password, salt, n, r, p, length)
         case "pbkdf2":
-            check_named("pseudo-random function", parameters["prf"], PBKDF2_FUNCTION)
+            check_supported("pseudo-random function", parameters["prf"], PBKDF2_FUNCTION)
             rounds = _number(parameters, "c")
             _check_bound("PBKDF2's rounds", rounds, MAX_PBKDF2_ROUNDS)
             return hashlib.pbkdf2_hmac("sha256", password, salt, rounds, length)
         case _:
-            raise unusable(
+            raise unusable_key_error(
                 f"The keystore's key derivation is {kdf!r}, but this release only reads 'scrypt' and 'pbkdf2'."
             )
 
@@ -152,7 +154,7 @@ def _scrypt(password: bytes, salt: bytes, n: int, r: int, p: int, length: int) -
     _check_bound("scrypt's p", p, MAX_SCRYPT_P)
     _check_bound("scrypt's memory", SCRYPT_BLOCK_BYTES * n * r, MAX_SCRYPT_MEMORY)
     if n < 2 or n & (n - 1):
-        raise unusable(f"The keystore's scrypt parameter n is {n}, but must be a power of two.")
+        raise unusable_key_error(f"The keystore's scrypt parameter n is {n}, but must be a power of two.")
     if n >> 16 * r:
         # OpenSSL refuses an n of at least 2^(16 r), such as the 2^18 with r = 1 that eth-account once wrote.
         return cast("bytes", scrypt(password.decode("latin-1"), salt.decode("latin-1"), length, n, r, p))
@@ -175,13 +177,15 @@ def aes(key: bytes, iv: bytes, data: bytes) -> bytes:
     return bytes(AES.new(key[:CIPHER_KEY_BYTES], AES.MODE_CTR, counter=counter).encrypt(data))
 
 
-def check_named(part: str, value: Any, supported: str | int) -> None:
+def check_supported(part: str, value: Any, supported: str | int) -> None:
     """Raise ConfigError(KEY_UNUSABLE) unless a keystore field has the supported value."""
     if value != supported:
-        raise unusable(f"The keystore's {part} is {value!r}, but this release only reads {supported!r}.")
+        raise unusable_key_error(
+            f"The keystore's {part} is {value!r}, but this release only reads {supported!r}."
+        )
 
 
-def unusable(detail: str) -> ConfigError:
+def unusable_key_error(detail: str) -> ConfigError:
     """The error for a key that can't be used."""
     return ConfigError(Reason.KEY_UNUSABLE, detail)
 
@@ -191,7 +195,7 @@ def from_hex(text: str) -> bytes:
     return bytes.fromhex(text.removeprefix("0x").removeprefix("0X"))
 
 
-def whole(value: Any) -> int:
+def parse_integer(value: Any) -> int:
     """Parse an integer written as 8192, 8192.0 or "8192". Raises ValueError."""
     number = int(value, 10) if isinstance(value, str) else value
     if isinstance(number, bool) or not isinstance(number, int | float) or number != int(number):
@@ -200,7 +204,7 @@ def whole(value: Any) -> int:
 
 
 def _number(parameters: Mapping[str, Any], name: str) -> int:
-    number = whole(parameters[name])
+    number = parse_integer(parameters[name])
     if number < 1:
         raise ValueError(f"{name} is not a positive integer")
     return number
@@ -208,6 +212,6 @@ def _number(parameters: Mapping[str, Any], name: str) -> int:
 
 def _check_bound(parameter: str, requested: int, limit: int) -> None:
     if requested > limit:
-        raise unusable(
+        raise unusable_key_error(
             f"The keystore's {parameter} would be {requested}, but the limit of this release is {limit}."
         )

@@ -15,34 +15,32 @@ from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import (
     CIPHER_KEY_BYTES,
     KEY_BYTES,
-    MALFORMED,
+    MALFORMED_ERRORS,
     SCRYPT_N,
     Checksum,
-    check_named,
+    check_supported,
     decrypt_v3,
     derive,
     encrypt_v3,
     from_hex,
+    lowercase_keys,
     parse,
-    unusable,
-    whole,
-    without_capitals,
+    parse_integer,
+    unusable_key_error,
 )
 from hourglass.workflow.identifiers import Address
 
 VERSION = 3
 FIRST_VERSION = "1"
 """geth identifies version 1 by this string. That version uses AES-CBC with a hash of the derived key."""
-LEAST_DECIMAL_DIGITS = 70
+MIN_DECIMAL_DIGITS = 70
 """The minimum length of a decimal key. Only one key in 10^7 is shorter, so shorter input is probably mistyped hex."""
 
 
 def is_ethereum_keystore(keystore: Mapping[str, Any]) -> bool:
     """Return True if the JSON object has the fields of an Ethereum account keystore."""
     crypto = keystore.get("crypto", keystore.get("Crypto"))
-    return (
-        isinstance(crypto, dict) and "kdfparams" in without_capitals(crypto) and "publicKey" not in keystore
-    )
+    return isinstance(crypto, dict) and "kdfparams" in lowercase_keys(crypto) and "publicKey" not in keystore
 
 
 def read_ethereum_keystore(data: bytes, password: str) -> bytes:
@@ -53,23 +51,25 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
     """
     document = parse(data)
     if not is_ethereum_keystore(document):
-        raise unusable("The file is not a keystore of an Ethereum account.")
-    keystore = without_capitals(document)
+        raise unusable_key_error("The file is not a keystore of an Ethereum account.")
+    keystore = lowercase_keys(document)
     try:
         if keystore["version"] == FIRST_VERSION:
             secret = _decrypt_v1(keystore["crypto"], password)
         else:
-            check_named("version", whole(keystore["version"]), VERSION)
+            check_supported("version", parse_integer(keystore["version"]), VERSION)
             secret = decrypt_v3(keystore["crypto"], password)
         if len(secret) > KEY_BYTES:
-            raise unusable(f"The keystore holds {len(secret)} bytes, but a secp256k1 key has {KEY_BYTES}.")
+            raise unusable_key_error(
+                f"The keystore holds {len(secret)} bytes, but a secp256k1 key has {KEY_BYTES}."
+            )
         # Old wallets stored keys without leading zeros.
         secret = secret.rjust(KEY_BYTES, b"\0")
         _check_address(keystore.get("address"), address_of(secret))
     except ConfigError:
         raise
-    except MALFORMED as error:
-        raise unusable(
+    except MALFORMED_ERRORS as error:
+        raise unusable_key_error(
             "The file is not a readable Ethereum keystore: a field is missing or damaged."
         ) from error
     return secret
@@ -79,7 +79,7 @@ def _decrypt_v1(crypto: Mapping[str, Any], password: str) -> bytes:
     key = derive(crypto["kdf"], crypto["kdfparams"], password.encode("utf-8"))
     encrypted = from_hex(crypto["ciphertext"])
     if not hmac.compare_digest(Checksum.KECCAK.compute(key, encrypted), from_hex(crypto["mac"])):
-        raise unusable("The password is wrong.")
+        raise unusable_key_error("The password is wrong.")
     cipher = AES.new(
         keccak(key[:CIPHER_KEY_BYTES])[:CIPHER_KEY_BYTES],
         AES.MODE_CBC,
@@ -88,12 +88,12 @@ def _decrypt_v1(crypto: Mapping[str, Any], password: str) -> bytes:
     return bytes(unpad(cipher.decrypt(encrypted), AES.block_size))
 
 
-def secret_in(text: str) -> bytes:
+def parse_secret(text: str) -> bytes:
     """Parse an unencrypted key: 64 hexadecimal digits (with or without 0x) or a decimal number.
 
     Raises ValueError or OverflowError for invalid input.
     """
-    if text.isdecimal() and len(text) >= LEAST_DECIMAL_DIGITS:
+    if text.isdecimal() and len(text) >= MIN_DECIMAL_DIGITS:
         return int(text).to_bytes(KEY_BYTES, "big")
     if len(text) != 2 * KEY_BYTES + (2 if text[:2] in ("0x", "0X") else 0):
         raise ValueError("the key has the wrong length; expected 64 hexadecimal digits")
@@ -119,4 +119,6 @@ def write_ethereum_keystore(
 def _check_address(stored: Any, computed: Address) -> None:
     declared = str(stored or "").removeprefix("0x").lower()
     if declared and declared != bytes(computed).hex():
-        raise unusable(f"The keystore's address is 0x{declared}, but the key inside is that of {computed}.")
+        raise unusable_key_error(
+            f"The keystore's address is 0x{declared}, but the key inside is that of {computed}."
+        )

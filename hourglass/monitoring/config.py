@@ -32,7 +32,7 @@ class TracingConfig(StrictModel):
 
     @field_validator("endpoint")
     @classmethod
-    def _is_plain_url(cls, value: str) -> str:
+    def _validate_endpoint(cls, value: str) -> str:
         if not is_http(value):
             raise ValueError("expected an HTTP or HTTPS URL, such as http://127.0.0.1:4318")
         url = urlsplit(value)
@@ -60,7 +60,7 @@ class AlertsConfig(StrictModel):
 
     @field_validator("url")
     @classmethod
-    def _is_url(cls, value: str) -> str:
+    def _validate_url(cls, value: str) -> str:
         if not is_http(value):
             raise ValueError("expected an HTTP or HTTPS URL, such as https://alerts.example.org/hook")
         parts = urlsplit(value)
@@ -70,7 +70,7 @@ class AlertsConfig(StrictModel):
 
     @field_validator("after_s")
     @classmethod
-    def _names_alerts(cls, values: dict[str, float | None]) -> dict[str, float | None]:
+    def _validate_after_s(cls, values: dict[str, float | None]) -> dict[str, float | None]:
         if unknown := sorted(values.keys() - ALERT_NAMES):
             raise ValueError(f"unknown alert {unknown[0]}; choose from {', '.join(sorted(ALERT_NAMES))}")
         if any(seconds is not None and not 0 <= seconds < float("inf") for seconds in values.values()):

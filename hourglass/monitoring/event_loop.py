@@ -17,27 +17,31 @@ WINDOW_S = 60.0
 class EventLoopLag:
     """Tracks the longest recent delay of the event loop."""
 
-    _latest: float | None = None
+    _current_max: float | None = None
     """The maximum lag in the current window."""
-    _before: float = 0.0
+    _previous_max: float = 0.0
     """The maximum lag in the previous window."""
-    _ends: float = 0.0
+    _window_end: float = 0.0
 
     @property
     def longest_s(self) -> float | None:
         """The maximum lag in the last one to two minutes, or None if measurement has not started."""
-        return None if self._latest is None else max(self._before, self._latest)
+        return None if self._current_max is None else max(self._previous_max, self._current_max)
 
-    def note(self, lag_s: float, now: float) -> None:
+    def record(self, lag_s: float, now: float) -> None:
         """Record a lag sample."""
-        if now >= self._ends:
-            self._before, self._latest, self._ends = self._latest or 0.0, 0.0, now + WINDOW_S
-        self._latest = max(self._latest or 0.0, lag_s)
+        if now >= self._window_end:
+            self._previous_max, self._current_max, self._window_end = (
+                self._current_max or 0.0,
+                0.0,
+                now + WINDOW_S,
+            )
+        self._current_max = max(self._current_max or 0.0, lag_s)
 
     @contextmanager
-    def measured(self) -> Iterator[None]:
+    def measuring(self) -> Iterator[None]:
         """Measure event loop lag for the duration of the context."""
-        self.note(0.0, time.monotonic())
+        self.record(0.0, time.monotonic())
         task = asyncio.create_task(self._measure(), name="event loop lag")
         try:
             yield
@@ -50,29 +54,29 @@ class EventLoopLag:
             due = time.monotonic() + INTERVAL_S
             await asyncio.sleep(INTERVAL_S)
             now = time.monotonic()
-            self.note(max(0.0, now - due), now)
+            self.record(max(0.0, now - due), now)
 
 
 T = TypeVar("T")
 
-PIECE_S = 0.002
+MIN_SLICE_S = 0.002
 """Minimum CPU time between yields. Each yield costs about 0.05 ms."""
 
 
 @dataclass(slots=True)
-class LoopShare:
+class LoopThrottle:
     """Limits a long computation to about half of the event loop's time."""
 
-    _began: float = field(default_factory=time.thread_time)
+    _slice_start: float = field(default_factory=time.thread_time)
 
     async def pause(self) -> None:
         """Sleep for as long as the computation has run since the last sleep, once that exceeds `MIN_SLICE_S`."""
-        elapsed_s = time.thread_time() - self._began
-        if elapsed_s >= PIECE_S:
+        elapsed_s = time.thread_time() - self._slice_start
+        if elapsed_s >= MIN_SLICE_S:
             await asyncio.sleep(elapsed_s)
-            self._began = time.thread_time()
+            self._slice_start = time.thread_time()
 
-    async def each(self, items: Iterable[T]) -> list[T]:
+    async def collect(self, items: Iterable[T]) -> list[T]:
         """Collect a lazily computed iterable into a list, yielding to other tasks between items."""
         results = []
         for item in items:

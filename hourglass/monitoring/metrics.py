@@ -19,7 +19,7 @@ from pydantic import BaseModel
 
 from hourglass import __version__
 from hourglass.errors import HourglassError
-from hourglass.monitoring.event_loop import EventLoopLag, LoopShare
+from hourglass.monitoring.event_loop import EventLoopLag, LoopThrottle
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
 
@@ -47,7 +47,7 @@ class Metric:
     meaning: str
     labels: tuple[str, ...] = ()
 
-    def counted(self, values: Mapping[tuple[str, ...], float]) -> Family:
+    def with_samples(self, values: Mapping[tuple[str, ...], float]) -> Family:
         """Build a metric family from a mapping of label values to samples."""
         family_type = CounterMetricFamily if self.kind is MetricType.COUNTER else GaugeMetricFamily
         family = family_type(self.name, self.meaning, labels=self.labels)
@@ -55,9 +55,9 @@ class Metric:
             family.add_metric(labels, value)
         return family
 
-    def one(self, value: float | None) -> Family:
+    def with_value(self, value: float | None) -> Family:
         """Build a metric family with a single unlabelled sample, or with no sample if `value` is None."""
-        return self.counted({} if value is None else {(): value})
+        return self.with_samples({} if value is None else {(): value})
 
     def histogram(self) -> "Histogram":
         """Create an empty histogram of durations, in seconds, for this metric."""
@@ -85,25 +85,25 @@ class Histogram:
     """
 
     metric: Metric
-    _found: dict[tuple[str, ...], Durations] = field(default_factory=dict)
+    _series: dict[tuple[str, ...], Durations] = field(default_factory=dict)
 
     def labels(self, *values: str) -> Durations:
         """Return the series with these label values, creating and exporting it on first use."""
-        return self._found.setdefault(values, Durations())
+        return self._series.setdefault(values, Durations())
 
     def collect(self) -> Iterator[Family]:
         """Yield the histogram's current values as a metric family."""
         family = HistogramMetricFamily(self.metric.name, self.metric.meaning, labels=self.metric.labels)
         limits = [*(str(float(limit)) for limit in BUCKETS_S), "+Inf"]
-        for labels, found in self._found.items():
+        for labels, found in self._series.items():
             buckets = list(zip(limits, map(float, accumulate(found.counts)), strict=True))
             family.add_metric(labels, buckets, found.total_s)
         yield family
 
 
-def reasons_counted(metric: Metric, counts: Mapping[Reason, int]) -> Family:
+def count_by_reason(metric: Metric, counts: Mapping[Reason, int]) -> Family:
     """Build a metric family with a sample for every reason code. Zeros let a first occurrence show as an increase."""
-    return metric.counted({(reason.code,): counts.get(reason, 0) for reason in Reason})
+    return metric.with_samples({(reason.code,): counts.get(reason, 0) for reason in Reason})
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,45 +175,45 @@ class Exposition:
 
     common: CommonMetrics
     settings: BaseModel
-    surroundings: NodeDependencies
+    dependencies: NodeDependencies
     readiness: Readiness
-    own: Callable[[], Iterable[Family | None]]
+    node_metrics: Callable[[], Iterable[Family | None]]
     """Yields the node-specific metrics. A slow metric yields None between steps, to let other tasks run."""
     lag: EventLoopLag = field(default_factory=EventLoopLag)
 
     async def text(self) -> bytes:
         """Run the readiness checks and render the current metrics in the Prometheus text format."""
-        return text_of(await self.families(await self.readiness.failures()))
+        return render_metrics(await self.families(await self.readiness.failures()))
 
     async def families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
         """Collect the current metrics. `failures` comes from the readiness checks, which also refresh chain data."""
         if failures.get("bus") is None:
-            await self.surroundings.look_at_certificate()
+            await self.dependencies.refresh_certificate_expiry()
         checks: dict[tuple[str, ...], float] = {
             (name,): float(failure is None) for name, failure in failures.items()
         }
-        found = await LoopShare().each(chain(self._common(checks), self.own()))
+        found = await LoopThrottle().collect(chain(self._common(checks), self.node_metrics()))
         return [family for family in found if family is not None]
 
     def _common(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
-        common, head = self.common, self.surroundings.head
-        yield common.build.counted({(__version__, platform.python_version()): 1})
-        yield common.setting.counted({(name,): value for name, value in numbers_in(self.settings)})
-        yield common.check.counted(checks)
-        yield common.head.one(None if head is None else head.number)
-        yield common.head_time.one(None if head is None else head.timestamp)
-        yield common.certificate.one(self.surroundings.certified_until)
-        yield common.clock.one(self.surroundings.bus.clock_ahead_s)
-        yield common.lag.one(self.lag.longest_s)
+        common, head = self.common, self.dependencies.head
+        yield common.build.with_samples({(__version__, platform.python_version()): 1})
+        yield common.setting.with_samples({(name,): value for name, value in numeric_settings(self.settings)})
+        yield common.check.with_samples(checks)
+        yield common.head.with_value(None if head is None else head.number)
+        yield common.head_time.with_value(None if head is None else head.timestamp)
+        yield common.certificate.with_value(self.dependencies.certified_until)
+        yield common.clock.with_value(self.dependencies.bus.clock_ahead_s)
+        yield common.lag.with_value(self.lag.longest_s)
         yield from PROCESS.collect()
 
 
-def numbers_in(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, float]]:
+def numeric_settings(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, float]]:
     """Yield the dotted name and the value of every numeric or boolean setting."""
     for name in type(settings).model_fields:
         match getattr(settings, name):
             case BaseModel() as section:
-                yield from numbers_in(section, f"{prefix}{name}.")
+                yield from numeric_settings(section, f"{prefix}{name}.")
             case int() | float() as value:
                 yield prefix + name, float(value)
             case _:
@@ -227,24 +227,28 @@ The official client's default, 1.0.0, differs only for names that no metric here
 """
 
 
-def text_of(families: Iterable[Family]) -> bytes:
+def render_metrics(families: Iterable[Family]) -> bytes:
     """Render metric families in the Prometheus text format."""
-    return "".join(line for family in families for line in _lines(family)).encode()
+    return "".join(line for family in families for line in _format_family(family)).encode()
 
 
-def _lines(family: Family) -> Iterator[str]:
+def _format_family(family: Family) -> Iterator[str]:
     name = f"{family.name}_total" if family.type == "counter" else family.name
     meaning = family.documentation.replace("\\", r"\\").replace("\n", r"\n")
     yield f"# HELP {name} {meaning}\n# TYPE {name} {family.type}\n"
     for sample in family.samples:
-        yield f"{sample.name}{_labels(sample)} {float(sample.value)!r}\n"
+        yield f"{sample.name}{_format_labels(sample)} {float(sample.value)!r}\n"
 
 
-def _labels(sample: Sample) -> str:
+def _format_labels(sample: Sample) -> str:
     if not sample.labels:
         return ""
-    return "{" + ",".join([f'{name}="{_quoted(value)}"' for name, value in sample.labels.items()]) + "}"
+    return (
+        "{"
+        + ",".join([f'{name}="{_escape_label_value(value)}"' for name, value in sample.labels.items()])
+        + "}"
+    )
 
 
-def _quoted(value: str) -> str:
+def _escape_label_value(value: str) -> str:
     return value.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")

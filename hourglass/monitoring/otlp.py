@@ -24,7 +24,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, St
 from opentelemetry.proto.trace.v1.trace_pb2 import Span as OtlpSpan
 from opentelemetry.sdk.resources import Resource
 
-from hourglass.chain.endpoints.rpc import seconds_in
+from hourglass.chain.endpoints.rpc import parse_retry_after
 from hourglass.monitoring.config import TracingConfig
 from hourglass.monitoring.tracing import SPAN_ID_BYTES, TRACE_ID_BYTES, Span, trace_id_of
 from hourglass.reasons import Fault, Reason
@@ -32,14 +32,14 @@ from hourglass.secrets.files import read_headers
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import ExecutionId
 
-QUEUE = 2_048
+MAX_QUEUED_SPANS = 2_048
 """Maximum number of spans queued for export, about 1 MiB."""
-BATCH = 512
+BATCH_SIZE = 512
 """Maximum number of spans per request. A full batch blocks the event loop for about 5 ms."""
-SEND_EVERY_S = 10.0
-ANSWER_S = 5.0
+EXPORT_INTERVAL_S = 10.0
+REQUEST_TIMEOUT_S = 5.0
 """Timeout for a request to the collector."""
-FAREWELL_S = 1.0
+SHUTDOWN_TIMEOUT_S = 1.0
 """Timeout for the final batch at shutdown, so that a stopping node does not hang."""
 NANOSECONDS = 1_000_000_000
 RETRYABLE = frozenset({429, 502, 503, 504})
@@ -57,33 +57,33 @@ class OtlpTracer:
 
     def __init__(self, config: TracingConfig, kind: str, name: str) -> None:
         self._url = config.endpoint.rstrip("/") + "/v1/traces"
-        self._headers = headers_of(config) | {"Content-Type": "application/x-protobuf"}
+        self._headers = read_collector_headers(config) | {"Content-Type": "application/x-protobuf"}
         # OTEL_RESOURCE_ATTRIBUTES can add further attributes of the node.
         node = {"service.name": config.service_name or f"hourglass-{kind}", "service.instance.id": name}
         self._node = OtlpResource(attributes=_attributes(Resource.create(node).attributes))
-        self._followed = int(config.sample_ratio * 2**64)
-        self._waiting: deque[Span] = deque(maxlen=QUEUE)
-        self._hurry = asyncio.Event()
+        self._sample_threshold = int(config.sample_ratio * 2**64)
+        self._queue: deque[Span] = deque(maxlen=MAX_QUEUED_SPANS)
+        self._flush_requested = asyncio.Event()
         self._is_closing = False
-        self._is_away = False
+        self._is_collector_down = False
         self._not_before = 0.0
         """The event loop time before which nothing is sent, as requested by the collector's `Retry-After` header."""
 
-    def follows(self, execution: ExecutionId) -> bool:
+    def is_sampled(self, execution: ExecutionId) -> bool:
         """Return True if the execution is sampled. Like `TraceIdRatioBased`, this uses the trace ID's lower 64 bits."""
-        return trace_id_of(execution) % 2**64 < self._followed
+        return trace_id_of(execution) % 2**64 < self._sample_threshold
 
-    def tell(self, span: Span) -> None:
+    def export(self, span: Span) -> None:
         """Queue a span for export. The caller must not modify the span afterwards."""
         if span.ended is None:
             span.ended = asyncio.get_running_loop().time()
-        self._waiting.append(span)
-        if len(self._waiting) == BATCH:
-            self._hurry.set()
+        self._queue.append(span)
+        if len(self._queue) == BATCH_SIZE:
+            self._flush_requested.set()
 
-    async def work(self) -> None:
+    async def run(self) -> None:
         """Export queued spans periodically until `close` is called."""
-        timeout = aiohttp.ClientTimeout(total=ANSWER_S)
+        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_S)
         # Do not reuse connections, because the collector may close an idle one just as the next batch is sent.
         connector = aiohttp.TCPConnector(force_close=True)
         async with aiohttp.ClientSession(
@@ -92,9 +92,9 @@ class OtlpTracer:
             is_last = False
             while not is_last:
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(SEND_EVERY_S):
-                        await self._hurry.wait()
-                self._hurry.clear()
+                    async with asyncio.timeout(EXPORT_INTERVAL_S):
+                        await self._flush_requested.wait()
+                self._flush_requested.clear()
                 is_last = self._is_closing
                 try:
                     await self._send(session)
@@ -105,17 +105,17 @@ class OtlpTracer:
     def close(self) -> None:
         """Signal the export loop to send the remaining spans and stop."""
         self._is_closing = True
-        self._hurry.set()
+        self._flush_requested.set()
 
     async def _send(self, session: aiohttp.ClientSession) -> None:
-        while self._waiting and asyncio.get_running_loop().time() >= self._not_before:
-            batch = [self._waiting.popleft() for _ in range(min(BATCH, len(self._waiting)))]
-            problem, is_retryable = await self._post(session, self._encoded(batch))
-            self._report(problem)
+        while self._queue and asyncio.get_running_loop().time() >= self._not_before:
+            batch = [self._queue.popleft() for _ in range(min(BATCH_SIZE, len(self._queue)))]
+            problem, is_retryable = await self._post(session, self._encode(batch))
+            self._log_collector_state(problem)
             if problem is not None and is_retryable:
                 for span in reversed(batch):
-                    if len(self._waiting) < QUEUE:
-                        self._waiting.appendleft(span)
+                    if len(self._queue) < MAX_QUEUED_SPANS:
+                        self._queue.appendleft(span)
                 return
 
     async def _post(self, session: aiohttp.ClientSession, body: bytes) -> tuple[str | None, bool]:
@@ -127,46 +127,46 @@ class OtlpTracer:
                     return None, False
                 is_retryable = response.status in RETRYABLE
                 if is_retryable:
-                    wait_s = seconds_in(response.headers.get("Retry-After", ""))
+                    wait_s = parse_retry_after(response.headers.get("Retry-After", ""))
                     self._not_before = asyncio.get_running_loop().time() + wait_s
                 return f"HTTP status {response.status}", is_retryable
         except (aiohttp.ClientError, OSError) as error:
             number = getattr(error, "errno", None)
             return os.strerror(number) if number else type(error).__name__, True
 
-    def _report(self, problem: str | None) -> None:
+    def _log_collector_state(self, problem: str | None) -> None:
         """Log once when the collector becomes unreachable, and once when it recovers."""
-        if problem is not None and not self._is_away:
+        if problem is not None and not self._is_collector_down:
             reason = Reason.COLLECTOR_UNREACHABLE
             log.warning(
                 reason.summary, reason=reason.code, detail=f"{self._url}: {problem}", advice=reason.advice
             )
-        elif problem is None and self._is_away:
+        elif problem is None and self._is_collector_down:
             log.info("the collector accepts traces again")
-        self._is_away = problem is not None
+        self._is_collector_down = problem is not None
 
-    def _encoded(self, spans: Sequence[Span]) -> bytes:
+    def _encode(self, spans: Sequence[Span]) -> bytes:
         """Encode spans as an OTLP request, converting event loop times to wall-clock times."""
         clock = time.time() - asyncio.get_running_loop().time()
         # Most spans of one message or phase share their attributes.
         shared = {id(span.attributes): span.attributes for span in spans}
         attributes = {key: _attributes(each) for key, each in shared.items()}
-        otlp_spans = [_otlp(span, attributes[id(span.attributes)], clock) for span in spans]
+        otlp_spans = [_to_otlp_span(span, attributes[id(span.attributes)], clock) for span in spans]
         resource_spans = ResourceSpans(
             resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=otlp_spans)]
         )
         return ExportTraceServiceRequest(resource_spans=[resource_spans]).SerializeToString()
 
 
-def _otlp(span: Span, attributes: list[KeyValue], clock: float) -> OtlpSpan:
+def _to_otlp_span(span: Span, attributes: list[KeyValue], clock: float) -> OtlpSpan:
     otlp_span = OtlpSpan(
         trace_id=span.context.trace_id.to_bytes(TRACE_ID_BYTES, "big"),
         span_id=span.context.span_id.to_bytes(SPAN_ID_BYTES, "big"),
         parent_span_id=b"" if span.parent is None else span.parent.span_id.to_bytes(SPAN_ID_BYTES, "big"),
         name=span.name,
         kind=OtlpSpan.SPAN_KIND_INTERNAL,
-        start_time_unix_nano=int((clock + span.began) * NANOSECONDS),
-        end_time_unix_nano=int((clock + (span.ended or span.began)) * NANOSECONDS),
+        start_time_unix_nano=int((clock + span.started_at) * NANOSECONDS),
+        end_time_unix_nano=int((clock + (span.ended or span.started_at)) * NANOSECONDS),
         attributes=attributes,
     )
     if span.reason is not None:
@@ -190,6 +190,6 @@ def _attribute(name: str, value: object) -> KeyValue:
             return KeyValue(key=name, value=AnyValue(string_value=redact(str(value))))
 
 
-def headers_of(config: TracingConfig) -> dict[str, str]:
+def read_collector_headers(config: TracingConfig) -> dict[str, str]:
     """Read the collector's HTTP headers. Raises `ConfigError(KEY_UNUSABLE)` without revealing their values."""
     return read_headers(config.headers_file, None)

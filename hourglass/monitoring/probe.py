@@ -10,23 +10,23 @@ from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import urlsplit
 
-NODE = "http://127.0.0.1:9000"
-READY = "/readyz"
+DEFAULT_URL = "http://127.0.0.1:9000"
+READY_PATH = "/readyz"
 TIMEOUT_S = 5.0
 """Request timeout, which is longer than the node's own timeout for its checks."""
 
 
-def complaint(url: str = NODE) -> str | None:
+def check_node(url: str = DEFAULT_URL) -> str | None:
     """Return a description of the node's problems, one line per failing check, or None if the node is healthy.
 
     If the URL has no path, `/readyz` is requested.
     """
     parts = urlsplit(url)
     if parts.scheme != "http" or parts.hostname is None:
-        return f"Invalid URL {url}: expected an HTTP URL such as {NODE}."
+        return f"Invalid URL {url}: expected an HTTP URL such as {DEFAULT_URL}."
     try:
         with closing(HTTPConnection(parts.hostname, parts.port, timeout=TIMEOUT_S)) as connection:
-            connection.request("GET", parts.path.rstrip("/") or READY)
+            connection.request("GET", parts.path.rstrip("/") or READY_PATH)
             response = connection.getresponse()
             body = response.read()
     except (OSError, HTTPException, ValueError) as error:
@@ -36,11 +36,13 @@ def complaint(url: str = NODE) -> str | None:
             "`api` section."
         )
     return (
-        None if response.status == 200 else _failing(body) or f"{url} returned HTTP status {response.status}."
+        None
+        if response.status == 200
+        else _format_failing_checks(body) or f"{url} returned HTTP status {response.status}."
     )
 
 
-def _failing(body: bytes) -> str:
+def _format_failing_checks(body: bytes) -> str:
     try:
         checks = json.loads(body)["checks"]
         return "\n".join(f"{name}: {check['says']}" for name, check in checks.items() if not check["passes"])
@@ -50,7 +52,7 @@ def _failing(body: bytes) -> str:
 
 def main() -> int:
     """Run the probe, print any problems to stderr, and return the exit code."""
-    problems = complaint(*sys.argv[1:2])
+    problems = check_node(*sys.argv[1:2])
     if problems is not None:
         sys.stderr.write(problems + "\n")
     return int(problems is not None)

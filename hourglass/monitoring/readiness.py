@@ -16,13 +16,13 @@ from hourglass.reasons import Reason
 from hourglass.secrets.redaction import without_secrets
 from messages.subjects import STREAMS
 
-ANSWER_S = 2.0
+CHECK_TIMEOUT_S = 2.0
 """Timeout per check. A slower dependency would also delay real work, and container probes time out in seconds."""
-CERTIFICATE_S = 3_600.0
+CERTIFICATE_CHECK_INTERVAL_S = 3_600.0
 """Interval between reads of the bus servers' TLS certificates. Each read opens a new connection."""
-KEPT_S = 1.0
+CACHE_TTL_S = 1.0
 """How long a result is cached, so that frequent requests do not load the node or the RPC endpoint."""
-CHAIN_PASS_S = 60.0
+CHAIN_CHECK_REUSE_S = 60.0
 """How long alerts reuse a passed chain check: half the time for which the check must fail before an alert fires."""
 
 T = TypeVar("T")
@@ -32,20 +32,20 @@ T = TypeVar("T")
 class Cached(Generic[T]):
     """Caches the result of an expensive coroutine function for a short time."""
 
-    ask: Callable[[], Awaitable[T]]
-    _answers: list[T] = field(default_factory=list)
+    compute: Callable[[], Awaitable[T]]
+    _result: list[T] = field(default_factory=list)
     """Holds the cached result, or is empty before the first call."""
-    _good_until: float = 0.0
-    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _expires_at: float = 0.0
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def get(self) -> T:
         """Return the cached result, refreshing it if it is older than `CACHE_TTL_S`."""
-        async with self._turn:
+        async with self._lock:
             clock = asyncio.get_running_loop().time
-            if not self._answers or clock() >= self._good_until:
-                self._answers = [await self.ask()]
-                self._good_until = clock() + KEPT_S
-            return self._answers[0]
+            if not self._result or clock() >= self._expires_at:
+                self._result = [await self.compute()]
+                self._expires_at = clock() + CACHE_TTL_S
+            return self._result[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +53,11 @@ class ReadinessCheck:
     """A named check of one of a node's dependencies."""
 
     name: str
-    ask: Callable[[], Awaitable[object]]
+    run: Callable[[], Awaitable[object]]
     """Runs the check, and raises a `HourglassError` with the reason if the check fails."""
-    silence: Reason
+    timeout_reason: Reason
     """The reason code to report if the check times out."""
-    pass_lasts_s: float = 0.0
+    reuse_for_s: float = 0.0
     """How long alerts may reuse a passed result. Set for checks that cost requests to the RPC endpoint."""
     depends_on: Callable[[], object] = lambda: None
     """Returns a value that invalidates a reused result when it changes."""
@@ -65,12 +65,12 @@ class ReadinessCheck:
     async def failure(self) -> HourglassError | None:
         """Run the check, and return its error or None if it passes."""
         try:
-            async with asyncio.timeout(ANSWER_S):
-                await self.ask()
+            async with asyncio.timeout(CHECK_TIMEOUT_S):
+                await self.run()
         except HourglassError as error:
             return error
         except TimeoutError:
-            return HourglassError(self.silence, f"The check timed out after {ANSWER_S:g} s.")
+            return HourglassError(self.timeout_reason, f"The check timed out after {CHECK_TIMEOUT_S:g} s.")
         return None
 
 
@@ -92,21 +92,21 @@ class NodeDependencies:
     def checks(self) -> tuple[ReadinessCheck, ...]:
         """The readiness checks for the chain and the bus."""
         return (
-            ReadinessCheck("chain", self._look, Reason.CHAIN_UNREACHABLE, CHAIN_PASS_S),
+            ReadinessCheck("chain", self._check_chain, Reason.CHAIN_UNREACHABLE, CHAIN_CHECK_REUSE_S),
             ReadinessCheck("bus", partial(self.bus.check, STREAMS, self.access), Reason.BUS_UNREACHABLE),
         )
 
-    async def look_at_certificate(self) -> None:
+    async def refresh_certificate_expiry(self) -> None:
         """Read the expiry of the bus servers' TLS certificates, at most once an hour."""
         now = asyncio.get_running_loop().time()
         if now < self._certificate_due:
             return
-        self._certificate_due = now + CERTIFICATE_S
+        self._certificate_due = now + CERTIFICATE_CHECK_INTERVAL_S
         with suppress(BusError, TimeoutError):
-            async with asyncio.timeout(ANSWER_S):
-                self.certified_until = await self.bus.certified_until()
+            async with asyncio.timeout(CHECK_TIMEOUT_S):
+                self.certified_until = await self.bus.certificate_expiry()
 
-    async def _look(self) -> None:
+    async def _check_chain(self) -> None:
         newest, _ = await asyncio.gather(self.chain.head(), self.chain.check_id())
         self.head = newest
         await self.chain.check_lag(newest, time.time() - max(0.0, self.bus.clock_ahead_s))
@@ -119,22 +119,22 @@ class Readiness:
     """
 
     def __init__(self, obstacle: Callable[[], Reason | None], checks: tuple[ReadinessCheck, ...]) -> None:
-        self._obstacle = obstacle
+        self._not_ready_reason = obstacle
         self._checks = checks
-        self._found = Cached(self._ask)
+        self._cached_results = Cached(self._run_all)
         self._passed: dict[str, tuple[float, object]] = {}
         """For each check whose last run passed, the time of that run and the value of `depends_on`."""
 
     async def failures(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
         """Run the checks, and return each check's error, or None if it passed.
 
-        A passed check is not repeated for the fraction `reuse` of its `pass_lasts_s`. Health probes use 0.
+        A passed check is not repeated for the fraction `reuse` of its `reuse_for_s`. Health probes use 0.
         """
-        found = await (self._ask(reuse) if reuse else self._found.get())
-        reason = self._obstacle()
+        found = await (self._run_all(reuse) if reuse else self._cached_results.get())
+        reason = self._not_ready_reason()
         return {"work": None if reason is None else HourglassError(reason), **found}
 
-    async def _ask(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
+    async def _run_all(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
         found = await asyncio.gather(*(self._run(check, reuse) for check in self._checks))
         return {check.name: failure for check, failure in zip(self._checks, found, strict=True)}
 
@@ -142,7 +142,7 @@ class Readiness:
         now, value = asyncio.get_running_loop().time(), check.depends_on()
         if check.name in self._passed:
             passed_at, passed_with = self._passed[check.name]
-            if now < passed_at + reuse * check.pass_lasts_s and value == passed_with:
+            if now < passed_at + reuse * check.reuse_for_s and value == passed_with:
                 return None
         failure = await check.failure()
         if failure is None:
@@ -152,15 +152,15 @@ class Readiness:
         return failure
 
 
-def report(failures: dict[str, HourglassError | None]) -> dict[str, Any]:
+def readiness_report(failures: dict[str, HourglassError | None]) -> dict[str, Any]:
     """Convert check results to the JSON body of `/readyz`, which `probe.py` parses."""
     return {
         "ready": not any(failures.values()),
-        "checks": {name: _told(failure) for name, failure in failures.items()},
+        "checks": {name: _format_check(failure) for name, failure in failures.items()},
     }
 
 
-def _told(failure: HourglassError | None) -> dict[str, Any]:
+def _format_check(failure: HourglassError | None) -> dict[str, Any]:
     if failure is None:
         return {"passes": True}
     return {"passes": False, "reason": failure.reason.code, "says": without_secrets(str(failure))}

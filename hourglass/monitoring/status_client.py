@@ -10,24 +10,24 @@ API_TIMEOUT_S = 2.0
 """Socket timeout for status requests. The complete response may take up to five times as long."""
 
 
-def request(url: str, token: str) -> Request:
+def build_request(url: str, token: str) -> Request:
     """Build an HTTP request, with a bearer token if `token` is not empty."""
     return Request(url, headers={"Authorization": f"Bearer {token}"} if token else {})
 
 
-def ask_phases(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
+def fetch_phases(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
     """Fetch an aggregator's records of an execution's phases. Return None if the aggregator does not respond."""
-    return ask_records("phases", url, execution_id, token)
+    return fetch_records("phases", url, execution_id, token)
 
 
-def ask_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+def fetch_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """Fetch the approvals submitted to an aggregator for an execution. Return an empty list if it does not respond."""
-    return ask_records("approvals", url, execution_id, token) or []
+    return fetch_records("approvals", url, execution_id, token) or []
 
 
 def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: bytes, token: str) -> str:
     """Submit an approval to an aggregator. Return an error message, or an empty string on success."""
-    http_request = request(f"{url}/executions/0x{execution_id.hex()}/approvals", token)
+    http_request = build_request(f"{url}/executions/0x{execution_id.hex()}/approvals", token)
     http_request.data = json.dumps({"phase": phase, "approval": "0x" + approval.hex()}).encode("ascii")
     try:
         response = json.loads(fetch(http_request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status=True))
@@ -42,26 +42,26 @@ def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: byt
             return "the node does not accept approvals"
 
 
-def ask_status(url: str, token: str = "") -> dict[str, Any] | None:
+def fetch_status(url: str, token: str = "") -> dict[str, Any] | None:
     """Fetch a node's status. Return None if the node does not respond."""
-    return _get(f"{url}/status", token) or None
+    return _get_json(f"{url}/status", token) or None
 
 
-def ask_readiness(url: str, token: str = "") -> dict[str, dict[str, Any]]:
+def fetch_readiness(url: str, token: str = "") -> dict[str, dict[str, Any]]:
     """Fetch the result of each of a node's readiness checks. Return an empty dict if the node does not respond."""
-    checks = _get(f"{url}/readyz", token, any_status=True).get("checks")
+    checks = _get_json(f"{url}/readyz", token, any_status=True).get("checks")
     return checks if isinstance(checks, dict) else {}
 
 
-def ask_records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
+def fetch_records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
     """Return one section of an aggregator's records of the execution, or None if it does not respond."""
-    records = _get(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)
+    records = _get_json(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)
     return records if isinstance(records, list) else None
 
 
-def _get(url: str, token: str, any_status: bool = False) -> dict[str, Any]:
+def _get_json(url: str, token: str, any_status: bool = False) -> dict[str, Any]:
     try:
-        response = json.loads(fetch(request(url, token), API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status))
+        response = json.loads(fetch(build_request(url, token), API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status))
     except (OSError, ValueError, RecursionError):
         return {}  # no valid response
     return response if isinstance(response, dict) else {}

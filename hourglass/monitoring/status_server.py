@@ -23,37 +23,37 @@ from aiohttp.http_exceptions import HttpProcessingError
 
 from hourglass.errors import ConfigError
 from hourglass.monitoring.config import ApiConfig
-from hourglass.monitoring.event_loop import LoopShare
+from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import CONTENT_TYPE, Exposition
-from hourglass.monitoring.readiness import Cached, report
+from hourglass.monitoring.readiness import Cached, readiness_report
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import redact_json
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
 """Half of the default limit on open files per process. The node needs the other half for its own work."""
-MAX_SENT_BYTES = 16 * 1024
+MAX_REQUEST_BYTES = 16 * 1024
 """Maximum request body size. Requests are small, and every open connection can make the node buffer this much."""
 
-SHUTDOWN_S = 1.0
+SHUTDOWN_TIMEOUT_S = 1.0
 """How long a stopping node waits for open requests. Otherwise a slow client could delay shutdown by a minute."""
 
 
-def _is_ours(record: logging.LogRecord) -> bool:
+def _is_server_error(record: logging.LogRecord) -> bool:
     """Filter out log records about malformed requests, which are client errors and may contain clients' secrets."""
     return record.exc_info is None or not isinstance(record.exc_info[1], HttpProcessingError)
 
 
 log = logging.getLogger(__name__)
-log.addFilter(_is_ours)
+log.addFilter(_is_server_error)
 
 
-def refuse_websites(handler: RequestHandler) -> RequestHandler:
+def reject_dns_rebinding(handler: RequestHandler) -> RequestHandler:
     """Protect an unauthenticated handler against DNS rebinding by rejecting local requests for a public host name."""
 
     @wraps(handler)
     async def answer(request: web.Request) -> web.StreamResponse:
-        if is_website(request.headers.get("Host", ""), request.remote, socket.gethostname()):
+        if is_dns_rebinding(request.headers.get("Host", ""), request.remote, socket.gethostname()):
             error = (
                 "Local requests must use localhost or an IP address in the Host header. Configure any local "
                 "proxy to do the same."
@@ -64,7 +64,7 @@ def refuse_websites(handler: RequestHandler) -> RequestHandler:
     return answer
 
 
-class Watched(Protocol):
+class MonitoredNode(Protocol):
     """The interface through which the status API reads a node's state."""
 
     @property
@@ -78,12 +78,12 @@ class Watched(Protocol):
 
 
 @asynccontextmanager
-async def serving(
-    node: Watched,
+async def serve_status_api(
+    node: MonitoredNode,
     exposition: Exposition,
     config: ApiConfig | None,
     routes: Iterable[web.RouteDef] = (),
-    guarded: Callable[[RequestHandler], RequestHandler] = refuse_websites,
+    guarded: Callable[[RequestHandler], RequestHandler] = reject_dns_rebinding,
 ) -> AsyncIterator[int | None]:
     """Serve the status API for the duration of the context, and yield the port on which it listens.
 
@@ -96,9 +96,9 @@ async def serving(
     if config is None:
         yield None
         return
-    application = web.Application(client_max_size=MAX_SENT_BYTES, middlewares=[_redacting])
+    application = web.Application(client_max_size=MAX_REQUEST_BYTES, middlewares=[_redact_secrets])
     application.add_routes([*_routes(node, exposition, guarded), *routes])
-    runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_S)
+    runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     await runner.setup()
     try:
         loop = asyncio.get_running_loop()
@@ -108,7 +108,7 @@ async def serving(
             detail = f"`api`: can't listen on {config.host}:{config.port}: {error.strerror}."
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
         try:
-            with exposition.lag.measured():
+            with exposition.lag.measuring():
                 yield listening.sockets[0].getsockname()[1]
         finally:
             listening.close()
@@ -117,7 +117,7 @@ async def serving(
 
 
 @web.middleware
-async def _redacting(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
+async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
     """Remove known secrets from every JSON response. Streamed bodies are redacted while they are written."""
     response = await handler(request)
     if (
@@ -142,7 +142,7 @@ def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
 
 
 def _routes(
-    node: Watched, exposition: Exposition, guarded: Callable[[RequestHandler], RequestHandler]
+    node: MonitoredNode, exposition: Exposition, guarded: Callable[[RequestHandler], RequestHandler]
 ) -> list[web.RouteDef]:
     cached_metrics = Cached(exposition.text)
 
@@ -151,11 +151,11 @@ def _routes(
         return web.json_response({"alive": not ended, "ended": ended}, status=503 if ended else 200)
 
     async def ready(_: web.Request) -> web.Response:
-        body = report(await exposition.readiness.failures())
+        body = readiness_report(await exposition.readiness.failures())
         return web.json_response(body, status=200 if body["ready"] else 503)
 
     async def status(_: web.Request) -> web.Response:
-        return await json_answer(await node.status())
+        return await large_json_response(await node.status())
 
     async def metrics(_: web.Request) -> web.Response:
         return web.Response(body=await cached_metrics.get(), headers={"Content-Type": CONTENT_TYPE})
@@ -168,30 +168,30 @@ def _routes(
     ]
 
 
-async def json_answer(data: Any) -> web.Response:
+async def large_json_response(data: Any) -> web.Response:
     """Build a JSON response of any size without blocking the event loop.
 
     Async iterators in `data` are written as arrays, one item at a time, so their items are not all held in memory.
     """
     # aiohttp sends a BytesIO body in chunks.
     body = BytesIO()
-    await _write(data, body, LoopShare())
+    await _write_json(data, body, LoopThrottle())
     body.seek(0)
     return web.Response(body=body, content_type="application/json", charset="utf-8")
 
 
-async def _write(data: Any, body: BytesIO, throttle: LoopShare) -> None:
+async def _write_json(data: Any, body: BytesIO, throttle: LoopThrottle) -> None:
     """Write `data` as JSON, serializing nested objects and lists piece by piece and yielding between pieces."""
-    if isinstance(data, dict) and _is_deep(data):
+    if isinstance(data, dict) and _has_nested_objects(data):
         for number, (name, value) in enumerate(data.items()):
             body.write(f"{', ' if number else '{'}{json.dumps(name)}: ".encode())
-            await _write(value, body, throttle)
+            await _write_json(value, body, throttle)
         body.write(b"}")
-    elif isinstance(data, AsyncIterator) or (isinstance(data, list) and any(map(_is_deep, data))):
+    elif isinstance(data, AsyncIterator) or (isinstance(data, list) and any(map(_has_nested_objects, data))):
         separator = b"["
-        async for item in data if isinstance(data, AsyncIterator) else _each(data):
+        async for item in data if isinstance(data, AsyncIterator) else _to_async_iterator(data):
             body.write(separator)
-            await _write(item, body, throttle)
+            await _write_json(item, body, throttle)
             separator = b", "
         body.write(b"]" if separator == b", " else b"[]")
     else:
@@ -199,7 +199,7 @@ async def _write(data: Any, body: BytesIO, throttle: LoopShare) -> None:
         await throttle.pause()
 
 
-def _is_deep(data: Any) -> bool:
+def _has_nested_objects(data: Any) -> bool:
     return isinstance(data, dict) and any(
         isinstance(item, dict | AsyncIterator)
         or (isinstance(item, list) and item and isinstance(item[0], dict))
@@ -207,12 +207,12 @@ def _is_deep(data: Any) -> bool:
     )
 
 
-async def _each(items: Iterable[Any]) -> AsyncIterator[Any]:
+async def _to_async_iterator(items: Iterable[Any]) -> AsyncIterator[Any]:
     for item in items:
         yield item
 
 
-def is_website(host: str, peer: str | None, own: str) -> bool:
+def is_dns_rebinding(host: str, peer: str | None, own: str) -> bool:
     """Return True if a request from this machine names a public host in its Host header, which suggests DNS rebinding.
 
     In a DNS rebinding attack, a website points its own name at 127.0.0.1, so that a local browser reads the node's
@@ -220,12 +220,12 @@ def is_website(host: str, peer: str | None, own: str) -> bool:
 
     `host` is the Host header, `peer` is the client's address, and `own` is this machine's host name.
     """
-    name = name_in(host).rstrip(".").lower()
+    name = host_name(host).rstrip(".").lower()
     is_public = "." in name and not name.endswith(".localhost") and name != own.lower()
-    return is_public and not _is_address(name) and is_loopback(peer or "")
+    return is_public and not _is_ip_address(name) and is_loopback(peer or "")
 
 
-def name_in(host: str) -> str:
+def host_name(host: str) -> str:
     """Return the host name in a Host header, without the port."""
     name, _, port = host.rpartition(":")
     return (name if port.isdecimal() else host).strip("[]")
@@ -233,10 +233,10 @@ def name_in(host: str) -> str:
 
 def is_loopback(address: str) -> bool:
     """Return True if `address` is a loopback IP address, and False for any other string."""
-    return _is_address(address) and ip_address(address).is_loopback
+    return _is_ip_address(address) and ip_address(address).is_loopback
 
 
-def _is_address(text: str) -> bool:
+def _is_ip_address(text: str) -> bool:
     try:
         ip_address(text)
     except ValueError:

@@ -39,7 +39,7 @@ class SpanContext:
         return cls(trace_id_of(execution), new_span_id())
 
     @classmethod
-    def of_peer(cls, traceparent: str | None, execution: ExecutionId) -> "SpanContext | None":
+    def from_traceparent(cls, traceparent: str | None, execution: ExecutionId) -> "SpanContext | None":
         """Parse a peer's `traceparent`. Return None if it is missing, invalid or belongs to another trace."""
         parsed = TRACEPARENT.fullmatch(traceparent or "")
         if parsed is None:
@@ -75,7 +75,7 @@ class Span:
     context: SpanContext
     parent: SpanContext | None
     attributes: Attributes
-    began: float = field(default_factory=lambda: asyncio.get_running_loop().time())
+    started_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
     """The start time on the event loop's clock."""
     ended: float | None = None
     """The end time. If None, the span ends when it is reported."""
@@ -91,30 +91,30 @@ class Span:
 class Tracer(Protocol):
     """Exports spans. Its methods never block or raise, and spans that cannot be exported are dropped."""
 
-    def follows(self, execution: ExecutionId) -> bool:
+    def is_sampled(self, execution: ExecutionId) -> bool:
         """Return True if the execution is sampled. Nodes with the same settings sample the same executions."""
         ...
 
-    def tell(self, span: Span) -> None:
+    def export(self, span: Span) -> None:
         """Report a finished span. Must be called from the event loop's thread."""
         ...
 
 
-class _Nobody:
+class _NoopTracer:
     """A tracer that samples nothing, so that no spans are created."""
 
-    def follows(self, execution: ExecutionId) -> bool:
+    def is_sampled(self, execution: ExecutionId) -> bool:
         return False
 
-    def tell(self, span: Span) -> None:
+    def export(self, span: Span) -> None:
         pass
 
 
-NOBODY: Tracer = _Nobody()
+NOOP_TRACER: Tracer = _NoopTracer()
 
 
 @contextmanager
-def step(tracer: Tracer, span: Span | None) -> Iterator[None]:
+def report_span(tracer: Tracer, span: Span | None) -> Iterator[None]:
     """Report `span` when the block exits, with the reason code of any `HourglassError`. `span` may be None."""
     try:
         yield
@@ -124,10 +124,10 @@ def step(tracer: Tracer, span: Span | None) -> Iterator[None]:
         raise
     finally:
         if span is not None:
-            tracer.tell(span)
+            tracer.export(span)
 
 
-def about(slot: ObservationSlot | Slot) -> dict[str, str | int]:
+def slot_attributes(slot: ObservationSlot | Slot) -> dict[str, str | int]:
     """Return the span attributes that identify a slot: execution, phase, attempt and tick."""
     attributes: dict[str, str | int] = {
         "hourglass.execution": f"0x{slot.execution_id.hex()}",

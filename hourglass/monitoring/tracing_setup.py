@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from hourglass.monitoring.config import TracingConfig
-from hourglass.monitoring.tracing import NOBODY, Tracer
+from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 
 
 @asynccontextmanager
@@ -16,17 +16,17 @@ async def tracing(config: TracingConfig | None, kind: str, name: str) -> AsyncIt
     headers file cannot be read.
     """
     if config is None:
-        yield NOBODY
+        yield NOOP_TRACER
         return
-    from hourglass.monitoring.otlp import FAREWELL_S, OtlpTracer
+    from hourglass.monitoring.otlp import SHUTDOWN_TIMEOUT_S, OtlpTracer
 
     tracer = OtlpTracer(config, kind, name)
     # Avoid a task group, which would wrap the exception that stops the node in an exception group.
-    work = asyncio.create_task(tracer.work(), name="traces")
+    work = asyncio.create_task(tracer.run(), name="traces")
     try:
         yield tracer
     finally:
         tracer.close()
-        await asyncio.wait([work], timeout=FAREWELL_S)
+        await asyncio.wait([work], timeout=SHUTDOWN_TIMEOUT_S)
         work.cancel()
         await asyncio.wait([work])

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.project.trusted_files import require_own
+from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
-from hourglass.secrets.files import decoded
+from hourglass.secrets.files import decode_text
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 PROJECT = "hourglass.yaml"
@@ -24,10 +24,10 @@ CHAIN = "HOURGLASS_PROJECT_CHAIN"
 """Environment variable with the chain ID for address lookups. Commands and agents set it automatically."""
 LOCAL_CHAIN = 31_337
 """The chain ID of local networks, and the default chain ID."""
-asked: set[tuple[Path, str]] = set()
+requested_contracts: set[tuple[Path, str]] = set()
 """The (project folder, contract name) pairs that the most recently loaded workflow looked up."""
 
-_given: dict[Address, tuple[Path, str, int]] = {}
+_returned_addresses: dict[Address, tuple[Path, str, int]] = {}
 """Maps each address that `contract_address` has returned to its project folder, contract name and chain ID."""
 
 
@@ -54,24 +54,24 @@ def contract_address(name: str) -> Address:
         files = (folder / PROJECT, folder / ADDRESSES)
         # Code in an archive has no file of its own.
         source_file = code if code and code.is_file() else None
-        require_own((path for path in files if path.exists()), allow=folder, beside=source_file)
-    asked.add((folder, name))
+        require_trusted_owner((path for path in files if path.exists()), allow=folder, beside=source_file)
+    requested_contracts.add((folder, name))
     chain_id = int(os.environ.get(CHAIN, LOCAL_CHAIN))
     known = read_addresses(folder, chain_id).get(name)
     if known is not None:
-        return _noted(known, folder, name, chain_id)
+        return _record_lookup(known, folder, name, chain_id)
     if chain_id != LOCAL_CHAIN:
         raise DefinitionError(
             f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
             "`hourglass deploy contracts`, or add its address to the file."
         )
     placeholder = Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
-    return _noted(placeholder, folder, name, chain_id)
+    return _record_lookup(placeholder, folder, name, chain_id)
 
 
-def require_own_chain(data: bytes, chain_id: int) -> None:
+def check_addresses_match_chain(data: bytes, chain_id: int) -> None:
     """Raise ConfigError if `data` contains an address that `contract_address` returned for a different chain."""
-    for address, (folder, name, lookup_chain_id) in _given.items():
+    for address, (folder, name, lookup_chain_id) in _returned_addresses.items():
         if lookup_chain_id == chain_id or data.find(address) < 0:
             continue
         if read_addresses(folder, chain_id).get(name) == address:
@@ -83,17 +83,17 @@ def require_own_chain(data: bytes, chain_id: int) -> None:
         )
 
 
-def contracts_asked_for(chain_id: int) -> dict[Path, dict[str, Address]]:
+def looked_up_contracts(chain_id: int) -> dict[Path, dict[str, Address]]:
     """Return the addresses that `contract_address` has returned for this chain, by project folder and name."""
     found: dict[Path, dict[str, Address]] = {}
-    for address, (folder, name, lookup_chain_id) in _given.items():
+    for address, (folder, name, lookup_chain_id) in _returned_addresses.items():
         if lookup_chain_id == chain_id:
             found.setdefault(folder, {})[name] = address
     return found
 
 
-def _noted(address: Address, folder: Path, name: str, chain_id: int) -> Address:
-    _given[address] = folder, name, chain_id
+def _record_lookup(address: Address, folder: Path, name: str, chain_id: int) -> Address:
+    _returned_addresses[address] = folder, name, chain_id
     return address
 
 
@@ -108,7 +108,7 @@ def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
     if not path.is_file():
         return {}
     try:
-        found = json.loads(decoded(path.read_bytes())).get(str(chain_id), {})
+        found = json.loads(decode_text(path.read_bytes())).get(str(chain_id), {})
         return {name: Address.parse(address) for name, address in found.items()}
     except (ValueError, AttributeError, TypeError) as error:
         raise DefinitionError(
@@ -120,7 +120,7 @@ def write_addresses(folder: Path, chain_id: int, addresses: dict[str, Address]) 
     """Replace all of this chain's entries in `addresses.json`."""
     path = folder / ADDRESSES
     before = path.read_bytes() if path.is_file() else b""
-    known = json.loads(decoded(before)) if before else {}
+    known = json.loads(decode_text(before)) if before else {}
     known[str(chain_id)] = {name: str(address) for name, address in addresses.items()}
     text = json.dumps(known, indent=2) + "\n"
     if before != text.encode():

@@ -10,7 +10,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import ModuleType
 
-from hourglass.project.contract_addresses import ADDRESSES, asked
+from hourglass.project.contract_addresses import ADDRESSES, requested_contracts
 from hourglass.workflow.authoring import Workflow
 
 
@@ -44,7 +44,7 @@ class ExecutedFiles:
         executed = self._files.get(path)
         if executed is None or (self.expires and executed.inputs != _inputs(path, executed.contracts)):
             return None
-        asked.update(executed.contracts)
+        requested_contracts.update(executed.contracts)
         return executed.module
 
     @contextmanager
@@ -62,7 +62,7 @@ class ExecutedFiles:
                 continue
             has_workflow = any(issubclass(type(value), Workflow) for value in members.values())
             if has_workflow or Path(file) == path:
-                source, contracts = Path(file).resolve(), frozenset(asked)
+                source, contracts = Path(file).resolve(), frozenset(requested_contracts)
                 if source not in self._files or self._files[source].module is not module:
                     self._files[source] = _Executed(module, contracts, _inputs(source, contracts))
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import decoded
+from hourglass.secrets.files import decode_text
 
 SETTINGS = "foundry.toml"
 
@@ -24,7 +24,7 @@ def foundry_output(folder: Path) -> tuple[Path, str]:
             return own_output, "src"
         path = nested[0]
     try:
-        profiles = tomllib.loads(decoded(path.read_bytes())).get("profile", {})
+        profiles = tomllib.loads(decode_text(path.read_bytes())).get("profile", {})
     except ValueError as error:
         raise ConfigError(Reason.INVALID_CONFIG, f"{path}: {error}.") from error
     profile = profiles.get("default", {}) | profiles.get(os.environ.get("FOUNDRY_PROFILE", "default"), {})

@@ -19,7 +19,7 @@ MTIME_BYTES = 4
 """The size of the source modification time field in a `.pyc` header."""
 
 
-def note_sources(specs: list[str]) -> dict[str, str]:
+def track_source_hashes(specs: list[str]) -> dict[str, str]:
     """Start recording imports, and return a live mapping from each project source file to its SHA-256.
 
     The agent later compares the hashes with the files on disk. Installed packages are skipped unless they contain a
@@ -50,7 +50,7 @@ def note_sources(specs: list[str]) -> dict[str, str]:
     return hashes
 
 
-def mistake(error: Exception, sources: dict[str, str]) -> str:
+def describe_load_error(error: Exception, sources: dict[str, str]) -> str:
     """Describe an error in workflow code with its file and line. A missing module's path is added to `sources`."""
     message = error.detail.removesuffix(".") if isinstance(error, HourglassError) else exception_text(error)
     if isinstance(error, SyntaxError):

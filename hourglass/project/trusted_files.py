@@ -18,7 +18,7 @@ from hourglass.secrets.files import POSIX, write_secret
 ROOT = 0
 
 
-def require_own(found: Iterable[Path], allow: Path, beside: Path | None = None) -> None:
+def require_trusted_owner(found: Iterable[Path], allow: Path, beside: Path | None = None) -> None:
     """Raise ConfigError(UNTRUSTED_FILE) if any file belongs to another user, unless `allow` is trusted.
 
     `beside` is a file whose code is already running, so its owner is also accepted.
@@ -29,15 +29,15 @@ def require_own(found: Iterable[Path], allow: Path, beside: Path | None = None) 
     for path in found:
         owner = path.lstat().st_uid
         if owner not in known and not is_trusted(allow):
-            raise untrusted(f"{path} belongs to {_name_of(owner)}.", allow)
+            raise untrusted_file_error(f"{path} belongs to {_name_of(owner)}.", allow)
 
 
-def is_own(path: Path) -> bool:
+def is_owned_by_user(path: Path) -> bool:
     """Return True if the current user owns the file."""
     return not POSIX or path.lstat().st_uid in _own_ids()
 
 
-def untrusted(problem: str, allow: Path) -> ConfigError:
+def untrusted_file_error(problem: str, allow: Path) -> ConfigError:
     """Build an UNTRUSTED_FILE error that includes the `hourglass trust` command to run."""
     return ConfigError(Reason.UNTRUSTED_FILE, f"{problem} To allow it: `hourglass trust {quote(str(allow))}`")
 
@@ -47,7 +47,7 @@ def is_trusted(path: Path) -> bool:
     real = path.resolve()
     return any(
         real == known and digest == _digest(real) if digest else real.is_relative_to(known)
-        for known, digest in _allowed()
+        for known, digest in _trusted_entries()
     )
 
 
@@ -56,23 +56,23 @@ def trust(path: Path) -> Path:
 
     Raises ConfigError(INVALID_CONFIG) if the user has no home folder, and OSError on I/O failure.
     """
-    list_path = _list()
+    list_path = _trust_list_path()
     if list_path is None:
         raise ConfigError(
             Reason.INVALID_CONFIG, "This user has no home folder in which to store the trust list: set HOME."
         )
     real = path.resolve(strict=True)
     digest = "" if real.is_dir() else _digest(real)
-    kept = [entry for entry in _allowed() if entry[0] != real]
+    kept = [entry for entry in _trusted_entries() if entry[0] != real]
     lines = (json.dumps([str(known), content]) for known, content in (*kept, (real, digest)))
     return write_secret(list_path, "".join(f"{line}\n" for line in lines))
 
 
-def _allowed() -> Iterator[tuple[Path, str]]:
+def _trusted_entries() -> Iterator[tuple[Path, str]]:
     """Yield the trust list's entries: folders, and files with their content hash."""
-    path = _list()
+    path = _trust_list_path()
     # Ignore a list that another user owns, which can happen with a shared home folder.
-    if path is None or not path.is_file() or not is_own(path):
+    if path is None or not path.is_file() or not is_owned_by_user(path):
         return
     for line in path.read_text("utf-8").splitlines():
         with suppress(ValueError, TypeError):  # skip malformed lines
@@ -80,7 +80,7 @@ def _allowed() -> Iterator[tuple[Path, str]]:
             yield Path(known), digest
 
 
-def _list() -> Path | None:
+def _trust_list_path() -> Path | None:
     """Return the trust list's path, or None without a home folder. A relative path is unsafe and is ignored."""
     configured = os.environ.get("XDG_CONFIG_HOME", "")
     base = configured if os.path.isabs(configured) else os.path.expanduser("~/.config")

@@ -16,51 +16,51 @@ from pathlib import Path
 from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
-from hourglass.project.contract_addresses import asked
+from hourglass.project.contract_addresses import requested_contracts
 from hourglass.project.executed_files import ExecutedFiles
 from hourglass.project.handler_sources import exception_text
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 
-OURS = ("agent", "aggregator", "messages")
+INTERNAL_PACKAGES = ("agent", "aggregator", "messages")
 """Hourglass's top-level package names, which a project's own modules may also use."""
 _executed = ExecutedFiles()
 
 
 def load_workflow(spec: str) -> Workflow:
     """Load a workflow for a command. Raises ConfigError(UNKNOWN_NAME | CODE_DOES_NOT_LOAD) or DefinitionError."""
-    location, name = _parts(spec)
-    asked.clear()
+    location, name = _parse_spec(spec)
+    requested_contracts.clear()
     try:
         # Keep import-time prints out of stdout, which scripts may parse.
         with redirect_stdout(sys.stderr):
-            module = _import(location, _beside_ours)
+            module = _import(location, _import_without_shadowing)
     except HourglassError:
         raise
     except Exception as error:
-        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(location, error)) from error
-    return _chosen(module, location, name)
+        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, describe_import_error(location, error)) from error
+    return _select_workflow(module, location, name)
 
 
 def load_for_handlers(spec: str) -> Workflow:
     """Load a workflow in the handler process. Raises ConfigError(UNKNOWN_NAME), or any error of the loaded code."""
-    location, name = _parts(spec)
+    location, name = _parse_spec(spec)
     # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
     _executed.expires = False
-    return _chosen(_import(location, _first), location, name)
+    return _select_workflow(_import(location, _import_with_priority), location, name)
 
 
 def load_file(path: Path) -> ModuleType:
     """Import a project file. Raises ConfigError(CODE_DOES_NOT_LOAD)."""
     try:
-        return _beside_ours(path.resolve())
+        return _import_without_shadowing(path.resolve())
     except HourglassError:
         raise
     except Exception as error:
-        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(str(path), error)) from error
+        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, describe_import_error(str(path), error)) from error
 
 
-def mistake_in(location: str, error: Exception) -> str:
+def describe_import_error(location: str, error: Exception) -> str:
     """Describe an exception, with the last line of project code in its traceback."""
     frames = traceback.extract_tb(error.__traceback__)
     while isinstance(error, ExceptionGroup):
@@ -80,7 +80,7 @@ def mistake_in(location: str, error: Exception) -> str:
     return f"{position}: {exception_text(error).removesuffix('.')}."
 
 
-def _parts(spec: str) -> tuple[str, str]:
+def _parse_spec(spec: str) -> tuple[str, str]:
     """Split a workflow spec into its module or file, and the workflow's name (empty if omitted)."""
     location, _, name = spec.rpartition(":")
     if not location and name.endswith(".py"):
@@ -101,7 +101,7 @@ def _import(location: str, import_file: Callable[[Path], ModuleType]) -> ModuleT
         return importlib.import_module(location)
 
 
-def _chosen(module: ModuleType, location: str, name: str) -> Workflow:
+def _select_workflow(module: ModuleType, location: str, name: str) -> Workflow:
     found = {key: value for key, value in vars(module).items() if isinstance(value, Workflow)}
     if not name and len(found) == 1:
         return next(iter(found.values()))
@@ -114,7 +114,7 @@ def _chosen(module: ModuleType, location: str, name: str) -> Workflow:
     return found[name]
 
 
-def _first(path: Path) -> ModuleType:
+def _import_with_priority(path: Path) -> ModuleType:
     """Import a file with its folder at the front of `sys.path`."""
     if module := _executed.module_of(path):
         return module
@@ -131,13 +131,13 @@ def _first(path: Path) -> ModuleType:
             if name != path.stem:
                 return importlib.import_module(name)
             if name not in same_named_modules:
-                return _run(path, name)
-            return _run(path, f"{name}_{len(_executed.paths)}", alias=name)
+                return _exec_module(path, name)
+            return _exec_module(path, f"{name}_{len(_executed.paths)}", alias=name)
     finally:
         sys.modules.update(same_named_modules)
 
 
-def _beside_ours(path: Path) -> ModuleType:
+def _import_without_shadowing(path: Path) -> ModuleType:
     """Import a file without shadowing modules that the command may import later."""
     if module := _executed.module_of(path):
         return module
@@ -145,8 +145,8 @@ def _beside_ours(path: Path) -> ModuleType:
     folders = [*dict.fromkeys((str(path.parent), root))]
     sys.path += folders
     package = name.rpartition(".")[0].partition(".")[0]
-    with _own_modules_first(folders, package), _executed.recording(path):
-        return importlib.import_module(name) if package else _run(path, _free_name(name))
+    with _project_modules_first(folders, package), _executed.recording(path):
+        return importlib.import_module(name) if package else _exec_module(path, _free_name(name))
 
 
 def _module_at(path: Path) -> tuple[str, str]:
@@ -166,7 +166,7 @@ def _module_at(path: Path) -> tuple[str, str]:
     return str(folder), ".".join(names)
 
 
-def _run(path: Path, name: str, alias: str | None = None) -> ModuleType:
+def _exec_module(path: Path, name: str, alias: str | None = None) -> ModuleType:
     spec = importlib.util.spec_from_file_location(name, path)
     if spec is None or spec.loader is None:
         raise ImportError(f"{path} is not a Python file")
@@ -187,10 +187,12 @@ def _free_name(stem: str) -> str:
 
 
 @contextmanager
-def _own_modules_first(folders: list[str], package: str) -> Iterator[None]:
+def _project_modules_first(folders: list[str], package: str) -> Iterator[None]:
     """Temporarily resolve the project's package and names such as `agent` or `messages` to the project's modules."""
     shadowing_names = {
-        name for name in (*OURS, package) if name and PathFinder.find_spec(name, folders) is not None
+        name
+        for name in (*INTERNAL_PACKAGES, package)
+        if name and PathFinder.find_spec(name, folders) is not None
     }
 
     class Finder:

@@ -8,16 +8,16 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
-from hourglass.reasons import CODE_FAILED, Reason, reason_by_code
+from hourglass.reasons import HANDLER_FAILURE_REASONS, Reason, reason_by_code
 from hourglass.workflow.identifiers import Address, Digest, Round
 
-FROM_SHARED_PROCESS = frozenset(
+SHARED_PROCESS_REASONS = frozenset(
     {Reason.HANDLER_TIMED_OUT, Reason.PERFORMER_CRASHED, Reason.PERFORMER_UNREACHABLE}
 )
 """Failures that another workflow's handler may have caused, because several workflows share one performer process."""
-CAME_TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
+EXPIRED_REQUEST_CODES = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
 """Refusal codes that an agent sends when it comes back online and processes a request that has expired."""
-OF_THE_BUS = frozenset(
+BUS_FAILURE_CODES = frozenset(
     reason.code
     for reason in (
         Reason.BUS_CERTIFICATE_EXPIRED,
@@ -81,7 +81,7 @@ class Answer:
     problem: Problem | None = None
 
     @property
-    def is_given(self) -> bool:
+    def has_responded(self) -> bool:
         """True if the operator observed a value or signed a result."""
         return self.observed is not None or bool(self.signed)
 
@@ -138,14 +138,14 @@ class Answers:
 NOTHING_KNOWN = Answers(is_complete=False)
 
 
-def with_problems(problems: Mapping[Address, Problem]) -> Answers:
+def answers_from_problems(problems: Mapping[Address, Problem]) -> Answers:
     """Build `Answers` for a source that reports only why operators did not respond."""
     return Answers(
         {operator: Answer(problem=problem) for operator, problem in problems.items()}, is_complete=False
     )
 
 
-def joined(parts: Iterable[Answers]) -> Answers:
+def merge_answers(parts: Iterable[Answers]) -> Answers:
     """Merge the responses from several sources.
 
     If two sources report a problem for the same operator, the earlier source wins unless the later problem is more
@@ -155,7 +155,7 @@ def joined(parts: Iterable[Answers]) -> Answers:
     answers: dict[Address, Answer] = {}
     for part in sources:
         for operator, answer in part.by_operator.items():
-            answers[operator] = _merged(answers[operator], answer) if operator in answers else answer
+            answers[operator] = _merge_answer(answers[operator], answer) if operator in answers else answer
     firsts = [source.first_signature_s for source in sources if source.first_signature_s is not None]
     lasts = [source.last_signature_s for source in sources if source.last_signature_s is not None]
     problems = (problem for source in sources for problem in source.aggregator_problems)
@@ -170,18 +170,18 @@ def joined(parts: Iterable[Answers]) -> Answers:
     )
 
 
-def _merged(first: Answer, second: Answer) -> Answer:
+def _merge_answer(first: Answer, second: Answer) -> Answer:
     observed = second if second.observed and not first.observed else first
     observed = observed if observed.observed is not None else second
     return Answer(
         observed.observed,
         observed.observed_at,
         first.signed + tuple(result for result in second.signed if result not in first.signed),
-        second.problem if _says_more(second.problem, first.problem) else first.problem,
+        second.problem if _is_more_informative(second.problem, first.problem) else first.problem,
     )
 
 
-def _says_more(candidate: Problem | None, current: Problem | None) -> bool:
+def _is_more_informative(candidate: Problem | None, current: Problem | None) -> bool:
     """Return True if `candidate` explains the failure better than `current`.
 
     A restarted aggregator has seen only the latest problem, which may hide an earlier failure of the operator's code.
@@ -190,11 +190,11 @@ def _says_more(candidate: Problem | None, current: Problem | None) -> bool:
         return current is None
     if current.reason is Reason.TICK_MISSED:
         return candidate.reason is not Reason.TICK_MISSED
-    return current.reason in FROM_SHARED_PROCESS and candidate.reason in CODE_FAILED
+    return current.reason in SHARED_PROCESS_REASONS and candidate.reason in HANDLER_FAILURE_REASONS
 
 
 def _without_late_request(answer: Answer) -> Answer:
     """Drop a TICK_MISSED problem if the operator had responded and only refused a late repeat of the request."""
-    if answer.is_given and answer.problem is not None and answer.problem.reason is Reason.TICK_MISSED:
+    if answer.has_responded and answer.problem is not None and answer.problem.reason is Reason.TICK_MISSED:
         return replace(answer, problem=None)
     return answer

@@ -22,8 +22,10 @@ class ApprovalState:
 
     def sentence(self, names: Mapping[str, str]) -> str:
         """Describe the state, for example "1 of 2 approvals: alice has approved; bob and carol have not"."""
-        given = f"{_named(self.approved, names)} approved" if self.approved else "nobody has approved"
-        rest = f"; {_named(self.missing, names)} not" if self.approved and self.missing else ""
+        given = (
+            f"{_format_subject(self.approved, names)} approved" if self.approved else "nobody has approved"
+        )
+        rest = f"; {_format_subject(self.missing, names)} not" if self.approved and self.missing else ""
         return f"{len(self.approved)} of {self.required} approvals: {given}{rest}"
 
     def as_dict(self, names: Mapping[str, str]) -> dict[str, Any]:
@@ -46,11 +48,11 @@ def approval_states(phase: PhaseDefinition, given: Collection[Address]) -> tuple
             tuple(approver for approver in condition.signers if approver in given),
             tuple(approver for approver in condition.signers if approver not in given),
         )
-        for condition in approvals_of(phase)
+        for condition in multisig_conditions(phase)
     )
 
 
-def given_in(reports: Iterable[Mapping[str, Any]], phase: int) -> dict[Address, bytes]:
+def parse_approvals(reports: Iterable[Mapping[str, Any]], phase: int) -> dict[Address, bytes]:
     """Extract the approvals of a phase's open attempt from aggregator reports, keyed by approver."""
     return {
         Address.parse(approver): bytes.fromhex(approval.removeprefix("0x"))
@@ -60,7 +62,7 @@ def given_in(reports: Iterable[Mapping[str, Any]], phase: int) -> dict[Address, 
     }
 
 
-def approvals_of(phase: PhaseDefinition) -> tuple[MultiSig, ...]:
+def multisig_conditions(phase: PhaseDefinition) -> tuple[MultiSig, ...]:
     """The phase's MULTI_SIG conditions."""
     if not phase.trigger_condition:
         return ()
@@ -68,7 +70,7 @@ def approvals_of(phase: PhaseDefinition) -> tuple[MultiSig, ...]:
     return tuple(leaf for leaf in leaves if isinstance(leaf, MultiSig))
 
 
-def _named(approvers: Collection[Address], names: Mapping[str, str]) -> str:
+def _format_subject(approvers: Collection[Address], names: Mapping[str, str]) -> str:
     labels = [names.get(str(approver), str(approver)) for approver in approvers]
     verb = "has" if len(labels) == 1 else "have"
     return f"{' and '.join([', '.join(labels[:-1]), labels[-1]] if labels[:-1] else labels)} {verb}"

@@ -26,9 +26,9 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS, PhasePlan
 from hourglass.workflow.series import Series, TickSchedule, decode_series, tick_schedule_of
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import decided
+from hourglass.workflow.trigger_rules import evaluate_from_results
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,9 +129,9 @@ class PhaseAttempt:
         return None if self.certified is None else self.digest(self.certified.round, self.certified.result)
 
     @property
-    def is_certified_ahead(self) -> bool:
+    def is_certified_speculatively(self) -> bool:
         """True if operators signed the result speculatively, before the phase started on-chain."""
-        return self.certified is not None and self.certified.round >= FIRST_ROUND_AHEAD
+        return self.certified is not None and self.certified.round >= FIRST_SPECULATIVE_ROUND
 
     @property
     def series(self) -> Series[bytes] | None:
@@ -149,7 +149,7 @@ class PhaseAttempt:
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
-        return decided(condition, self.inputs.dependency_results) is True
+        return evaluate_from_results(condition, self.inputs.dependency_results) is True
 
     @property
     def is_condition_unmet(self) -> bool:

@@ -84,7 +84,7 @@ class AttemptEvents(Generic[E]):
         )
 
 
-def attempts_in(events: Iterable[E]) -> list[AttemptEvents[E]]:
+def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
     """Return the ended attempts in order of their end, then the open attempts. Raises IllegalTransitionError."""
     executions: dict[ExecutionId, ExecutionState] = {}
     running: dict[ExecutionId, dict[PhaseIndex, AttemptEvents[E]]] = {}

@@ -10,8 +10,8 @@ from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.records.answers import Problem, Source
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.bus_answers import SECOND_MS, BusMessages, to_last_question
-from hourglass.records.participation_record import bare, slot_of
+from hourglass.records.bus_answers import SECOND_MS, BusMessages, drop_discarded_speculation
+from hourglass.records.participation_record import slot_of, strip_message
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, OperatorSetId
 from messages.subjects import (
     PHASES,
@@ -27,7 +27,7 @@ from messages.subjects import (
 from messages.wire import Message, decode
 
 
-async def messages_on(
+async def read_messages(
     bus: StreamReader, requests: Iterable[str], answers: Iterable[str]
 ) -> AsyncIterator[tuple[Message, float]]:
     """Yield the requests and then the responses on these subjects, each with the Unix time at which the server stored
@@ -45,7 +45,7 @@ async def messages_on(
             yield message, stored.at
 
 
-def about_execution(
+def read_execution_messages(
     bus: StreamReader, execution_id: ExecutionId, sets: Iterable[OperatorSetId] | None = None
 ) -> AsyncIterator[tuple[Message, float]]:
     """Yield every message about an execution, optionally only for the operator sets in `sets`. Raises BusError."""
@@ -54,23 +54,23 @@ def about_execution(
     def subjects(verbs: Sequence[str]) -> list[str]:
         return [f"{verb}.{token}.{execution_id.hex()}.>" for token in tokens for verb in verbs]
 
-    return messages_on(
+    return read_messages(
         bus, subjects([verb for verb in REQUEST_VERBS if verb != TASK_VERB]), subjects(RESPONSE_VERBS)
     )
 
 
-async def forgotten_until(bus: StreamReader, now: ChainTime, *streams: StreamSpec) -> float:
+async def messages_lost_until(bus: StreamReader, now: ChainTime, *streams: StreamSpec) -> float:
     """Return the Unix time up to which these streams may have lost messages.
 
     Messages are lost through expiry, loss of the store, or a full stream. Returns infinity if a stream does not exist.
     Raises BusError.
     """
-    since = [await bus.remembers_since(stream.name) for stream in streams]
+    since = [await bus.history_complete_since(stream.name) for stream in streams]
     oldest = now - min(stream.max_age_s for stream in streams)
     return max(oldest, *(inf if start is None else start for start in since))
 
 
-async def messages_about(bus: StreamReader, attempt: PhaseAttempt) -> BusMessages:
+async def read_attempt_messages(bus: StreamReader, attempt: PhaseAttempt) -> BusMessages:
     """Read all bus messages about one attempt. Raises BusError."""
     slot, operator_set_token = attempt.slot, set_token(attempt.table.operator_set)
     execution_subject = f"{operator_set_token}.{slot.execution_id.hex()}"
@@ -78,17 +78,17 @@ async def messages_about(bus: StreamReader, attempt: PhaseAttempt) -> BusMessage
     request = f"{TASK_VERB}.{execution_subject}" if slot.kind is ContractKind.TASK else f"phase.{phase}"
     answers = [f"{verb}.{phase}.*" for verb in RESPONSE_VERBS]
     messages: dict[Message, int] = {}
-    async for message, at in messages_on(bus, [request], answers):
+    async for message, at in read_messages(bus, [request], answers):
         if slot_of(message) == slot:
             messages.setdefault(message, int(at * SECOND_MS))
     return BusMessages(
         attempt,
-        to_last_question(attempt, messages),
-        await forgotten_until(bus, attempt.as_of, PHASES, RESPONSES),
+        drop_discarded_speculation(attempt, messages),
+        await messages_lost_until(bus, attempt.as_of, PHASES, RESPONSES),
     )
 
 
-async def participation_in(
+async def read_participation(
     bus: StreamReader, attempts: Iterable[PhaseAttempt], now: ChainTime
 ) -> dict[Message, int]:
     """Read the messages needed to score these attempts, with their timestamps in milliseconds. Raises BusError.
@@ -96,7 +96,7 @@ async def participation_in(
     The bus may have dropped some messages of older attempts, which would make operators appear silent. Such attempts
     are skipped and left to participation records, unless the chain shows who signed.
     """
-    lost_until = await forgotten_until(bus, now, RESPONSES)
+    lost_until = await messages_lost_until(bus, now, RESPONSES)
     scorable = [
         attempt
         for attempt in attempts
@@ -108,8 +108,8 @@ async def participation_in(
     found: dict[Message, int] = {}
     if sets:
         answers = [f"{verb}.{set_token(operator_set)}.>" for operator_set in sets for verb in RESPONSE_VERBS]
-        async for message, at in messages_on(bus, requests_filter(sets), answers):
-            stripped = bare(message)
+        async for message, at in read_messages(bus, requests_filter(sets), answers):
+            stripped = strip_message(message)
             if stripped is not None and slot_of(stripped) in slots:
                 found[stripped] = min(int(at * SECOND_MS), found.get(stripped, int(at * SECOND_MS)))
     return found
@@ -122,10 +122,10 @@ class AgentPositions:
     bus: StreamReader
     _seen: dict[Address, ConsumerState | None] = field(default_factory=dict)
 
-    async def problem_of(self, operator: Address, asked_at: float) -> Problem:
+    async def explain_silence(self, operator: Address, asked_at: float) -> Problem:
         """Explain why an operator did not respond to a request published at `asked_at`. Raises BusError."""
         if operator not in self._seen:
-            self._seen[operator] = await self.bus.last_seen(PHASES.name, agent_consumer(operator))
+            self._seen[operator] = await self.bus.consumer_state(PHASES.name, agent_consumer(operator))
         consumer = self._seen[operator]
         if consumer is None:
             return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "the bus has no record of its agent")

@@ -11,26 +11,26 @@ from dataclasses import dataclass
 from math import inf
 
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certification import Entropy, Signature, invalid_among, read_signature
+from hourglass.certificate.certification import Entropy, Signature, find_invalid_signatures, read_signature
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.ecdsa import is_authentic
 from hourglass.certificate.slots import tick_of
 from hourglass.errors import PointError
-from hourglass.reasons import UNABLE_AHEAD, Reason, reason_by_code, says_more
+from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
 from hourglass.records.answers import Answer, Answers, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.participation_record import Record, is_ahead
+from hourglass.records.participation_record import Record, is_speculative
 from hourglass.workflow.identifiers import Address, Digest, Tick
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
 
 SECOND_MS = 1_000
-MAX_ANSWERS = 8
+MAX_DIGESTS_PER_OPERATOR = 8
 """Maximum number of digests accepted per operator and phase or tick. An honest operator signs one per round, and rounds
 are few.
 """
 
 
-def proven_attestations(
+def verify_attestations(
     attempt: PhaseAttempt, messages: Record, entropy: Entropy
 ) -> dict[Attestation, Digest]:
     """Return the validly signed attestations of table members, each mapped to its digest.
@@ -56,36 +56,42 @@ def proven_attestations(
     # Verify the certified result first, so that a flood of other results cannot hide it. Order the rest by digest.
     certified_digest = attempt.certified_digest
     for digest in sorted(entries, key=lambda candidate: (candidate != certified_digest, candidate)):
-        signed = [pair for pair in entries[digest] if verified[_whose(pair[0])] < MAX_ANSWERS]
+        signed = [
+            pair
+            for pair in entries[digest]
+            if verified[_operator_tick_key(pair[0])] < MAX_DIGESTS_PER_OPERATOR
+        ]
         pairs = [(attestation.operator, signature) for attestation, signature in signed]
-        bad = set(invalid_among(table, digest, pairs, default_backend(), entropy)) if pairs else set()
+        bad = (
+            set(find_invalid_signatures(table, digest, pairs, default_backend(), entropy)) if pairs else set()
+        )
         accepted = [attestation for index, (attestation, _) in enumerate(signed) if index not in bad]
         # Attestations also have unsigned fields, so count each digest once regardless of how often it was sent.
-        verified.update(set(map(_whose, accepted)))
+        verified.update(set(map(_operator_tick_key, accepted)))
         valid.update(dict.fromkeys(accepted, digest))
     return valid
 
 
-def _whose(attestation: Attestation) -> tuple[Address, Tick]:
+def _operator_tick_key(attestation: Attestation) -> tuple[Address, Tick]:
     return attestation.operator, attestation.slot.tick
 
 
-def to_last_question(attempt: PhaseAttempt, messages: Record) -> Record:
+def drop_discarded_speculation(attempt: PhaseAttempt, messages: Record) -> Record:
     """Drop the messages of a discarded speculative request.
 
     Operators may be asked to sign before the phase starts. If too few of them can, the request is repeated after the
     phase has started.
     """
     requests = {message: at for message, at in messages.items() if isinstance(message, PhaseRequest)}
-    rerequested_at = min((at for message, at in requests.items() if not is_ahead(message)), default=inf)
-    is_speculation_valid = attempt.is_certified_ahead or (attempt.is_open and rerequested_at == inf)
-    if is_speculation_valid or not any(map(is_ahead, messages)):
+    rerequested_at = min((at for message, at in requests.items() if not is_speculative(message)), default=inf)
+    is_speculation_valid = attempt.is_certified_speculatively or (attempt.is_open and rerequested_at == inf)
+    if is_speculation_valid or not any(map(is_speculative, messages)):
         return messages
     # A refusal does not identify its request, so use its timestamp.
     return {
         message: at
         for message, at in messages.items()
-        if not is_ahead(message) and (at >= rerequested_at or not isinstance(message, Refusal))
+        if not is_speculative(message) and (at >= rerequested_at or not isinstance(message, Refusal))
     }
 
 
@@ -126,13 +132,13 @@ class BusMessages:
 
     attempt: PhaseAttempt
     said: Record
-    forgotten_until: float
+    lost_until: float
     """The Unix time up to which the bus may have lost messages."""
 
     @property
     def is_complete(self) -> bool:
         """True if the bus still has every message about the attempt. Otherwise a missing response proves nothing."""
-        return self.forgotten_until < self.attempt.started_at
+        return self.lost_until < self.attempt.started_at
 
     @property
     def asked_at(self) -> float | None:
@@ -141,18 +147,18 @@ class BusMessages:
         first = min(requests, default=None)
         return None if first is None else first / SECOND_MS
 
-    def about(self, attempt: PhaseAttempt) -> "BusMessages":
+    def for_attempt(self, attempt: PhaseAttempt) -> "BusMessages":
         """Return only the messages for `attempt`, which is either the whole phase attempt or one of its ticks."""
         messages = {
             message: at for message, at in self.said.items() if tick_of(message.slot) == attempt.slot.tick
         }
-        return BusMessages(attempt, messages, self.forgotten_until)
+        return BusMessages(attempt, messages, self.lost_until)
 
     def answers(self, entropy: Entropy) -> Answers:
         """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""
         attempt, messages = self.attempt, self.said
         end_ms = (attempt.deadline + 1) * SECOND_MS
-        proven = proven_attestations(attempt, messages, entropy)
+        proven = verify_attestations(attempt, messages, entropy)
         in_time = {message: at for message, at in messages.items() if at < end_ms}
         observed = first_observations(attempt, in_time)
         # Ignore a refusal if the operator submitted an observation afterwards.
@@ -205,7 +211,8 @@ class BusMessages:
             and (attestation.operator_set, attestation.inputs_hash) == attempt_key
             # A speculative signature made against a different operator table is not a forgery.
             and not (
-                is_ahead(attestation) and attestation.reference_timestamp != attempt.table.reference_timestamp
+                is_speculative(attestation)
+                and attestation.reference_timestamp != attempt.table.reference_timestamp
             )
         }
 
@@ -213,13 +220,13 @@ class BusMessages:
         """Return each operator's latest informative refusal as a problem."""
         problems: dict[Address, Problem] = {}
         refusals = [message for message in self.said if isinstance(message, Refusal)]
-        was_speculative = any(map(is_ahead, self.said))
+        was_speculative = any(map(is_speculative, self.said))
         for message in sorted(refusals, key=self.said.__getitem__):
             reason = reason_by_code(message.reason_code)
-            is_unable = was_speculative and reason in UNABLE_AHEAD
+            is_unable = was_speculative and reason in CANNOT_SPECULATE_REASONS
             code = Reason.NOT_AHEAD.code if is_unable else message.reason_code
             problem = Problem(code, Source.BUS, message.detail, self.said[message] / SECOND_MS)
             previous = problems.get(message.operator)
-            if previous is None or says_more(problem.reason, previous.reason):
+            if previous is None or is_more_informative(problem.reason, previous.reason):
                 problems[message.operator] = problem
         return problems

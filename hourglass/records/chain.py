@@ -11,10 +11,10 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certification import AnyCertificate, signers_of
 from hourglass.certificate.slots import phase_slot, task_slot
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain
-from hourglass.chain.submitted_certificate import certificate_in, checked
-from hourglass.chain.tasks.as_phase import definition_of, started_by, task_phase, view_of
+from hourglass.chain.submitted_certificate import decode_verified_certificate, extract_certificate
+from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, task_phase, view_of
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.port import LoggedTaskEvent, TaskMailbox
 from hourglass.chain.tasks.values import TaskCreated, TaskVerified, TaskView
@@ -36,14 +36,14 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 
-AT_ONCE = 16
+MAX_CONCURRENT_READS = 16
 """Maximum number of concurrent reads: enough to hide network latency without flooding the RPC endpoint."""
-WITHOUT_TABLE = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH})
+UNREADABLE_TABLE_REASONS = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH})
 """Reasons that mean a single operator table is unreadable, although the chain is reachable."""
 LoggedAttempt = AttemptEvents[LoggedEvent]
 
 
-async def attempt_of(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
+async def read_attempt(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
     """Build a `PhaseAttempt` from its events, with its status at the chain's current time.
 
     Raises ChainError, including when the operator table cannot be read.
@@ -82,7 +82,7 @@ class Archive(Chain, Protocol):
         ...
 
 
-async def certificate_of(
+async def read_certificate(
     chain: Archive, attempt: PhaseAttempt, events: LoggedAttempt
 ) -> AnyCertificate | None:
     """Extract the attempt's certificate from calldata. Return None if there is no result or no certificate is found."""
@@ -91,10 +91,10 @@ async def certificate_of(
     if completed is None or data is None:
         return None
     signed_hash = attempt.message_hash(completed.round, completed.result)
-    return certificate_in(data, completed, signed_hash, attempt.table, default_backend())
+    return extract_certificate(data, completed, signed_hash, attempt.table, default_backend())
 
 
-def timed_out(
+def find_timed_out_attempts(
     log: EventLog, executions: Collection[ExecutionId] | None, since: ChainTime = ChainTime(0)
 ) -> list[LoggedAttempt]:
     """Return the timed-out attempts with a deadline at or after `since`, optionally only for the given executions."""
@@ -109,17 +109,19 @@ def timed_out(
 
 async def latest_attempts(log: EventLog, found: Sequence[LoggedAttempt], limit: int) -> list[PhaseAttempt]:
     """Build the last `limit` of the given attempts, latest first. Raises ChainError."""
-    return [await attempt_of(log, events) for events in reversed(found[-limit:])]
+    return [await read_attempt(log, events) for events in reversed(found[-limit:])]
 
 
-async def attempts_at(log: EventLog, execution_id: ExecutionId, index: PhaseIndex) -> list[PhaseAttempt]:
+async def read_phase_attempts(
+    log: EventLog, execution_id: ExecutionId, index: PhaseIndex
+) -> list[PhaseAttempt]:
     """Return every attempt at one phase of an execution, in order. Raises ChainError."""
     phase_attempts = [
         events
         for events in log.for_executions({execution_id}).attempts()
         if events.started.phase_index == index
     ]
-    return [await attempt_of(log, events) for events in phase_attempts]
+    return [await read_attempt(log, events) for events in phase_attempts]
 
 
 async def task_attempt(chain: Chain, mailbox: TaskMailbox, task: TaskView) -> PhaseAttempt:
@@ -141,7 +143,7 @@ async def task_attempt(chain: Chain, mailbox: TaskMailbox, task: TaskView) -> Ph
 
 
 @dataclass(slots=True)
-class EndedAttempts:
+class EndedAttemptReader:
     """Reads the ended attempts that count for scoring: those in which every table member was expected to respond."""
 
     chain: EvmChain
@@ -156,42 +158,42 @@ class EndedAttempts:
 
     async def phases(self, workflow_ids: Collection[WorkflowId] | None) -> list[PhaseAttempt]:
         """Return the ended attempts of the given workflows, or of all workflows if None. Raises ChainError."""
-        return await self._read(
-            (events.started.operator_set, partial(self._phase, events))
+        return await self._read_concurrently(
+            (events.started.operator_set, partial(self._read_phase, events))
             for events in self.log.attempts()
             if (events.completed is not None or events.is_timed_out(self.log.now))
             and events.started.deadline >= self.since
             and (workflow_ids is None or events.execution.workflow_id in workflow_ids)
         )
 
-    async def _phase(self, events: LoggedAttempt) -> PhaseAttempt | None:
+    async def _read_phase(self, events: LoggedAttempt) -> PhaseAttempt | None:
         """Read one attempt. Return None if it ended too early, or timed out on a condition that may never have been
         met.
         """
         completed, last = events.completed, events.last
         if completed is None or last is None:
-            attempt = await attempt_of(self.log, events)
+            attempt = await read_attempt(self.log, events)
             return None if attempt.plan.gated and not attempt.is_condition_met else attempt
         if await self.log.time_of(last.block) < self.since:
             return None
-        attempt = await attempt_of(self.log, events)
-        return _signed_by(attempt, await certificate_of(self.chain, attempt, events))
+        attempt = await read_attempt(self.log, events)
+        return _with_signers(attempt, await read_certificate(self.chain, attempt, events))
 
     async def tasks(self, mailbox: EvmTaskMailbox) -> list[PhaseAttempt]:
         """Return the TaskMailbox tasks that were verified or have expired. Raises ChainError."""
         head, first = await mailbox.head(), await mailbox.start_block()
         events: list[LoggedTaskEvent] = []
-        async for _, found in in_ranges(mailbox.events, first, head.number):
+        async for _, found in read_in_ranges(mailbox.events, first, head.number):
             events += found
         answers = {
             logged.event.task_hash: (logged.block, logged.event)
             for logged in events
             if isinstance(logged.event, TaskVerified)
         }
-        read = await self._read(
+        read = await self._read_concurrently(
             (
                 logged.event.operator_set,
-                partial(self._task, mailbox, logged.block, logged.event, answer, head.timestamp),
+                partial(self._read_task, mailbox, logged.block, logged.event, answer, head.timestamp),
             )
             for logged in events
             if isinstance(logged.event, TaskCreated)
@@ -199,7 +201,7 @@ class EndedAttempts:
         )
         return [attempt for attempt in read if attempt.ended_at >= self.since]
 
-    async def _task(
+    async def _read_task(
         self,
         mailbox: EvmTaskMailbox,
         block: BlockNumber,
@@ -213,7 +215,7 @@ class EndedAttempts:
             # The events do not include the threshold, and scores do not depend on it.
             task_phase(task.operator_set, task.deadline - started_at),
             await self.chain.operator_table(task.operator_set, task.reference_timestamp),
-            Inputs(started_by(task).inputs_hash, task.payload),
+            Inputs(as_phase_started(task).inputs_hash, task.payload),
             started_at,
             task.deadline,
             PhaseStatus.TIMED_OUT,
@@ -224,14 +226,16 @@ class EndedAttempts:
         mined, event = answer
         certified = CertifiedResult(Round(0), event.result, await self.log.time_of(mined))
         signed_hash = expired.message_hash(Round(0), event.result)
-        certificate = checked(event.certificate, signed_hash, expired.table, default_backend())
-        return _signed_by(replace(expired, status=PhaseStatus.COMPLETED, certified=certified), certificate)
+        certificate = decode_verified_certificate(
+            event.certificate, signed_hash, expired.table, default_backend()
+        )
+        return _with_signers(replace(expired, status=PhaseStatus.COMPLETED, certified=certified), certificate)
 
-    async def _read(
+    async def _read_concurrently(
         self, reads: Iterable[tuple[OperatorSetId, Callable[[], Awaitable[PhaseAttempt | None]]]]
     ) -> list[PhaseAttempt]:
         """Read the attempts concurrently, skipping those whose operator table cannot be read."""
-        semaphore = asyncio.Semaphore(AT_ONCE)
+        semaphore = asyncio.Semaphore(MAX_CONCURRENT_READS)
 
         async def read_one(
             operator_set: OperatorSetId, read: Callable[[], Awaitable[PhaseAttempt | None]]
@@ -240,7 +244,7 @@ class EndedAttempts:
                 async with semaphore:
                     return await read()
             except ChainError as error:
-                if error.reason not in WITHOUT_TABLE:
+                if error.reason not in UNREADABLE_TABLE_REASONS:
                     raise
                 self.unreadable[operator_set, error.reason] += 1
                 return None
@@ -250,7 +254,7 @@ class EndedAttempts:
         return [found for task in tasks if (found := task.result()) is not None]
 
 
-def _signed_by(attempt: PhaseAttempt, certificate: AnyCertificate | None) -> PhaseAttempt:
+def _with_signers(attempt: PhaseAttempt, certificate: AnyCertificate | None) -> PhaseAttempt:
     assert attempt.certified is not None, "the attempt has a result"
     signers = None if certificate is None else signers_of(certificate, attempt.table)
     return replace(attempt, certified=replace(attempt.certified, signers=signers))

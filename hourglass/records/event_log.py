@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
 from hourglass.chain.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, ConfigError
@@ -18,7 +18,7 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, 
 if TYPE_CHECKING:
     from hourglass.records.attempt_events import AttemptEvents
 
-MAY_BE_REPLACED = 64
+REORG_DEPTH = 64
 """Number of recent blocks that are read again in case of a reorg. This is two epochs, Ethereum's usual time to
 finality.
 """
@@ -28,7 +28,7 @@ def _no_progress(done: int, total: int) -> None:
     """The default progress callback, which does nothing."""
 
 
-async def _unknown(_block: BlockNumber) -> None:
+async def _unknown_count(_block: BlockNumber) -> None:
     """The default execution counter, which returns None for an unknown count."""
 
 
@@ -42,14 +42,14 @@ class EventLog:
     """Timestamp of the head block at the latest read."""
     on_progress: Callable[[int, int], None] = _no_progress
     """Progress callback, called with the number of blocks read and the total."""
-    count: Callable[[BlockNumber], Awaitable[int | None]] = _unknown
+    count: Callable[[BlockNumber], Awaitable[int | None]] = _unknown_count
     """Returns the number of executions started up to and including a block, or None if unknown."""
-    is_whole: bool = False
+    is_complete: bool = False
     """True if `read_latest` found every execution."""
-    looked_back_to: BlockNumber = BlockNumber(0)
+    earliest_block_read: BlockNumber = BlockNumber(0)
     """The earliest block that `read_latest` has read."""
     _times: dict[BlockNumber, ChainTime] = field(default_factory=dict)
-    _read_to: BlockNumber | None = None
+    _last_block_read: BlockNumber | None = None
 
     async def read(self) -> BlockNumber:
         """Read all events, or on later calls only the new ones, and return the head block number.
@@ -64,15 +64,15 @@ class EventLog:
         """Read the full history of every execution that has an event at or after block `first`."""
         head = await self.chain.head()
         await self._read_forward(self.chain.events, first, head)
-        await self.complete()
+        await self.backfill()
         return self._check(head)
 
     async def read_execution(self, execution_id: ExecutionId) -> BlockNumber:
         """Read one execution's events, using only a few requests regardless of the execution's age."""
         head = await self.chain.head()
-        if self._read_to is None:
+        if self._last_block_read is None:
             self.events = list(await events_of_execution(self.chain, execution_id))
-            self._read_to, self.now = head.number, head.timestamp
+            self._last_block_read, self.now = head.number, head.timestamp
         else:
             await self._read_forward(partial(self.chain.events_about, execution_id), head.number, head)
         return self._check(head)
@@ -86,29 +86,29 @@ class EventLog:
         have events in the range. Later calls read only new events, of both known and new executions.
         """
         head = await self.chain.head()
-        if self._read_to is not None:
+        if self._last_block_read is not None:
             await self._read_forward(self.chain.events, head.number, head)
-            self.events = self._without(self._unstarted())
+            self.events = self._events_excluding(self._missing_start_events())
             return self._check(head)
         self.now, found, deployed = head.timestamp, list[LoggedEvent](), await self.chain.start_block()
         first, count, started = max(since, deployed), await self.count(head.number), 0
-        read = in_ranges(self.chain.events, first, head.number, newest_first=True, size=wide_ranges())
+        read = read_in_ranges(self.chain.events, first, head.number, newest_first=True, size=wide_ranges())
         async for start, events in read:
-            self.looked_back_to, found = start, [*events, *found]
+            self.earliest_block_read, found = start, [*events, *found]
             self.events = found
-            self.events = self._without(self._unstarted())
+            self.events = self._events_excluding(self._missing_start_events())
             self.on_progress(head.number - start, head.number + 1 - first)
             started += sum(isinstance(logged.event, WorkflowExecutionStarted) for logged in events)
-            self.is_whole = started == count
-            if self.is_whole or (events and await is_enough(self)):
+            self.is_complete = started == count
+            if self.is_complete or (events and await is_enough(self)):
                 break
         else:
-            self.is_whole = first == deployed
-            if not self.is_whole:
+            self.is_complete = first == deployed
+            if not self.is_complete:
                 self.events = found
-                await self.complete()
+                await self.backfill()
         self.on_progress(1, 1)
-        self._read_to = head.number
+        self._last_block_read = head.number
         return self._check(head)
 
     async def _read_forward(
@@ -118,21 +118,21 @@ class EventLog:
         head: Block,
     ) -> None:
         """Read events from block `first`. On later calls, read only new blocks and those that a reorg may affect."""
-        if self._read_to is not None:
-            first = BlockNumber(max(0, min(self._read_to, head.number) - MAY_BE_REPLACED))
-        self.forget(first)
-        async for start, events in in_ranges(read, first, head.number, size=wide_ranges()):
+        if self._last_block_read is not None:
+            first = BlockNumber(max(0, min(self._last_block_read, head.number) - REORG_DEPTH))
+        self.rewind_to(first)
+        async for start, events in read_in_ranges(read, first, head.number, size=wide_ranges()):
             self.events += events
             self.on_progress(start - first, head.number + 1 - first)
         self.on_progress(1, 1)
-        self._read_to, self.now = head.number, head.timestamp
+        self._last_block_read, self.now = head.number, head.timestamp
 
-    async def complete(self, workflow_id: WorkflowId | None = None) -> None:
+    async def backfill(self, workflow_id: WorkflowId | None = None) -> None:
         """Fetch the earlier events of executions that started before the first block read.
 
         If `workflow_id` is given, such executions of other workflows are dropped instead.
         """
-        unstarted = self._unstarted()
+        unstarted = self._missing_start_events()
         if workflow_id is not None:
             views = {execution_id: await self.chain.execution(execution_id) for execution_id in unstarted}
             matching = [
@@ -140,7 +140,7 @@ class EventLog:
                 for execution_id, view in views.items()
                 if view and view.workflow_id == workflow_id
             ]
-            self.leave_out(views.keys() - matching)
+            self.drop_executions(views.keys() - matching)
             unstarted = tuple(matching)
         if unstarted:
             histories = [
@@ -149,7 +149,8 @@ class EventLog:
                 for logged in await events_of_execution(self.chain, execution_id)
             ]
             self.events = sorted(
-                [*self._without(unstarted), *histories], key=lambda logged: (logged.block, logged.log_index)
+                [*self._events_excluding(unstarted), *histories],
+                key=lambda logged: (logged.block, logged.log_index),
             )
 
     def _check(self, head: Block) -> BlockNumber:
@@ -166,7 +167,7 @@ class EventLog:
             ) from error
         return head.number
 
-    def _unstarted(self) -> tuple[ExecutionId, ...]:
+    def _missing_start_events(self) -> tuple[ExecutionId, ...]:
         """Return the executions that have events in the log but no start event."""
         started = {
             logged.event.execution_id
@@ -182,22 +183,22 @@ class EventLog:
             )
         )
 
-    def leave_out(self, executions: Collection[ExecutionId]) -> None:
+    def drop_executions(self, executions: Collection[ExecutionId]) -> None:
         """Drop the events of these executions."""
-        self.events = self._without(executions)
+        self.events = self._events_excluding(executions)
 
-    def _without(self, executions: Collection[ExecutionId]) -> list[LoggedEvent]:
+    def _events_excluding(self, executions: Collection[ExecutionId]) -> list[LoggedEvent]:
         left_out = frozenset(executions)
         return [
             logged for logged in self.events if getattr(logged.event, "execution_id", None) not in left_out
         ]
 
     @property
-    def settled(self) -> BlockNumber:
+    def first_unsettled_block(self) -> BlockNumber:
         """The first block that a reorg may still replace, as of the latest read."""
-        return BlockNumber(max(0, (self._read_to or 0) - MAY_BE_REPLACED))
+        return BlockNumber(max(0, (self._last_block_read or 0) - REORG_DEPTH))
 
-    def forget(self, first_removed: BlockNumber) -> None:
+    def rewind_to(self, first_removed: BlockNumber) -> None:
         """Drop the events and cached timestamps from this block on, after a reorg."""
         self.events = [logged for logged in self.events if logged.block < first_removed]
         self._times = {block: time for block, time in self._times.items() if block < first_removed}
@@ -261,6 +262,6 @@ class EventLog:
 
     def attempts(self) -> "list[AttemptEvents[LoggedEvent]]":
         """Return every phase attempt, ordered by the block in which it started."""
-        from hourglass.records.attempt_events import attempts_in
+        from hourglass.records.attempt_events import reconstruct_attempts
 
-        return sorted(attempts_in(self.events), key=lambda attempt: attempt.first.block)
+        return sorted(reconstruct_attempts(self.events), key=lambda attempt: attempt.first.block)

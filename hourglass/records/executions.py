@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from hourglass.records.event_log import EventLog
-from hourglass.records.read_position import ReadPosition, key_of
+from hourglass.records.read_position import ReadPosition, cursor_key
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseStarted, WorkflowRegistered
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
@@ -42,7 +42,7 @@ class ListedExecution:
     @property
     def key(self) -> bytes:
         """A short hash of the execution's events, which changes whenever the execution changes."""
-        return key_of([logged.event for logged in self.events])
+        return cursor_key([logged.event for logged in self.events])
 
     @property
     def result(self) -> str:
@@ -65,7 +65,7 @@ class ListedExecution:
         }
 
 
-async def listed(log: EventLog, execution_filter: ExecutionFilter) -> list[ListedExecution]:
+async def list_executions(log: EventLog, execution_filter: ExecutionFilter) -> list[ListedExecution]:
     """Return the executions that match the filter, latest first. Raises ChainError.
 
     There may be thousands of executions and each block timestamp takes a request, so the start time filter uses binary
@@ -86,7 +86,7 @@ async def listed(log: EventLog, execution_filter: ExecutionFilter) -> list[Liste
         for entry in reversed(executions)
         if execution_filter.workflow in (None, entry.workflow.workflow_id, entry.workflow.definition.name)
         and execution_filter.status in (None, entry.execution.status)
-        and (execution_filter.operator is None or await _was_asked(log, entry, execution_filter.operator))
+        and (execution_filter.operator is None or await _was_assigned(log, entry, execution_filter.operator))
     ]
 
 
@@ -102,7 +102,7 @@ async def _first_since(log: EventLog, executions: Sequence[ListedExecution], sin
     return first
 
 
-async def _was_asked(log: EventLog, entry: ListedExecution, operator: Address) -> bool:
+async def _was_assigned(log: EventLog, entry: ListedExecution, operator: Address) -> bool:
     for started in (logged.event for logged in entry.events):
         if isinstance(started, PhaseStarted):
             table = await log.chain.operator_table(started.operator_set, started.reference_timestamp)
@@ -111,7 +111,7 @@ async def _was_asked(log: EventLog, entry: ListedExecution, operator: Address) -
     return False
 
 
-def page_of(
+def next_page(
     found: Sequence[ListedExecution], log: EventLog, position: ReadPosition | None, limit: int
 ) -> tuple[list[ListedExecution], ReadPosition]:
     """Return the next page of up to `limit` executions, and the cursor position after that page.
@@ -126,7 +126,7 @@ def page_of(
         ]
         changed.sort(key=lambda entry: entry.changed_in)
         shown, remaining = changed[:limit], changed[limit:]
-    first = min((log.settled, *(entry.changed_in for entry in remaining)))
+    first = min((log.first_unsettled_block, *(entry.changed_in for entry in remaining)))
     remaining_ids = {entry.execution.execution_id for entry in remaining}
     consumed = (
         entry

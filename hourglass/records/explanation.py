@@ -5,14 +5,14 @@ from dataclasses import dataclass, replace
 
 from hourglass.chain.contract_errors import reason_not_started
 from hourglass.errors import ChainError, ConfigError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.chain import attempts_at
+from hourglass.records.chain import read_phase_attempts
 from hourglass.records.event_log import EventLog
 from hourglass.records.sources import Sources
-from hourglass.records.status_answers import by_phase, progress
+from hourglass.records.status_answers import by_phase, describe_progress
 from hourglass.records.verdict import Verdict
-from hourglass.records.verdict_text import VerdictText, summary
+from hourglass.records.verdict_text import VerdictText, inline_summary
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
 from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
@@ -49,7 +49,7 @@ async def explain_execution(
     if (phase, attempt) == (None, None) and execution.status is ExecutionStatus.CANCELLED:
         return Explanation("The execution was cancelled by its initiator.", Reason.EXECUTION_CANCELLED)
     index = (
-        _blamed_phase(execution, [logged.event for logged in execution_log.events])
+        _most_relevant_phase(execution, [logged.event for logged in execution_log.events])
         if phase is None
         else phase
     )
@@ -57,10 +57,10 @@ async def explain_execution(
     try:
         if attempt is None:
             return await _explain_phase(execution_log, sources, definition, execution, index)
-        attempts = await attempts_at(execution_log, execution_id, index)
+        attempts = await read_phase_attempts(execution_log, execution_id, index)
     except ChainError as error:
         state = execution.phase(index)
-        if error.reason in UNANSWERED or state.started is None:
+        if error.reason in RETRYABLE_RPC_REASONS or state.started is None:
             raise
         # The phase's status can be read from the chain even without its operator table.
         status = status_at(state, execution_log.now)
@@ -78,7 +78,7 @@ async def explain_execution(
 async def explain_attempt(sources: Sources, attempt: PhaseAttempt, is_latest: bool = True) -> Explanation:
     """Explain the state or outcome of a phase attempt or a TaskMailbox task."""
     verdict = await sources.verdict(attempt, is_latest)
-    return Explanation(VerdictText(verdict, sources.names).whole(), verdict.cause, verdict)
+    return Explanation(VerdictText(verdict, sources.names).full_text(), verdict.cause, verdict)
 
 
 async def _explain_phase(
@@ -90,36 +90,36 @@ async def _explain_phase(
 ) -> Explanation:
     """Explain the phase's latest attempt. If the phase is waiting for a dependency, also explain that dependency."""
     if execution.phase(index).status not in (PhaseStatus.PENDING, PhaseStatus.FAILED):
-        attempts = await attempts_at(log, execution.execution_id, index)
+        attempts = await read_phase_attempts(log, execution.execution_id, index)
         if attempts:  # A skipped phase may have no attempts.
             explanation = await explain_attempt(sources, attempts[-1])
             earlier_verdicts = [await sources.verdict(attempt, is_latest=False) for attempt in attempts[:-1]]
             return replace(
                 explanation,
-                sentence=explanation.sentence + _other_causes(earlier_verdicts, explanation.cause),
+                sentence=explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause),
             )
     not_started = _why_not_started([logged.event for logged in log.events], definition, execution, index)
     if isinstance(not_started, Explanation):
         return not_started
     sentence, waits_for = not_started
     snapshot = by_phase(await sources.snapshots(execution.execution_id)).get(index)
-    if snapshot is not None and (progress_text := progress(snapshot)):
+    if snapshot is not None and (progress_text := describe_progress(snapshot)):
         return Explanation(f"Phase {index} ({definition.phases[index].name}) is {progress_text}.", None)
     explanation = await _explain_phase(log, sources, definition, execution, waits_for)
     return replace(explanation, sentence=f"{sentence} {explanation.sentence}")
 
 
-def _other_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
+def _describe_earlier_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
     """Return a sentence about earlier attempts whose known cause differs from `cause`, or an empty string."""
     others = [
-        f"attempt {verdict.attempt.slot.attempt}: {summary(verdict.code)}"
+        f"attempt {verdict.attempt.slot.attempt}: {inline_summary(verdict.code)}"
         for verdict in earlier
         if verdict.cause not in (None, Reason.FORGOTTEN, cause)
     ]
     return f" It had failed before for another reason ({'; '.join(others)})." if others else ""
 
 
-def _blamed_phase(execution: ExecutionState, events: Sequence[WorkflowEvent]) -> PhaseIndex:
+def _most_relevant_phase(execution: ExecutionState, events: Sequence[WorkflowEvent]) -> PhaseIndex:
     """Pick the phase to explain: the failed phase, else the open phase with the earliest deadline, else the last
     active.
     """
@@ -148,11 +148,11 @@ def _why_not_started(
     for event in reversed(events):
         match event:
             case PhaseSkipped(phase_index=skipped) if skipped == index:
-                return _ruled_out(f"{name} was skipped", phase)
+                return _explain_ruled_out(f"{name} was skipped", phase)
             case PhaseFailed(phase_index=failed) if failed == index:
                 cause = reason_not_started(event.error)
                 if cause is Reason.CONDITION_RULED_OUT:
-                    return _ruled_out(f"{name} failed", phase)
+                    return _explain_ruled_out(f"{name} failed", phase)
                 return Explanation(f"{name} could not start: {cause.summary}", cause)
             case _:
                 pass
@@ -168,7 +168,7 @@ def _why_not_started(
     return f"{name} has not started: it waits for phase {waits_for}{itself}.", waits_for
 
 
-def _ruled_out(subject: str, phase: PhaseDefinition) -> Explanation:
+def _explain_ruled_out(subject: str, phase: PhaseDefinition) -> Explanation:
     condition = describe(decode(phase.trigger_condition, phase.dependencies))
     sentence = (
         f"{subject}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."

@@ -8,17 +8,23 @@ from datetime import datetime
 from pathlib import Path
 
 from hourglass.errors import ConfigError
-from hourglass.reasons import Reason, reason_by_code, says_more
-from hourglass.records.answers import OF_THE_BUS, Answers, Problem, Source, with_problems
+from hourglass.reasons import Reason, is_more_informative, reason_by_code
+from hourglass.records.answers import BUS_FAILURE_CODES, Answers, Problem, Source, answers_from_problems
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
-NODE_LOGS = ("*/log.jsonl", "run/*/*/log.jsonl")
+NODE_LOG_GLOBS = ("*/log.jsonl", "run/*/*/log.jsonl")
 """Glob patterns for the node logs of `hourglass dev` and DevKit, relative to the network file's directory."""
-CUT_OFF = OF_THE_BUS | {Reason.CHAIN_UNREACHABLE.code, Reason.ENDPOINT_REFUSED.code, Reason.RATE_LIMITED.code}
+CONNECTIVITY_CODES = BUS_FAILURE_CODES | {
+    Reason.CHAIN_UNREACHABLE.code,
+    Reason.ENDPOINT_REFUSED.code,
+    Reason.RATE_LIMITED.code,
+}
 """Reason codes of connectivity failures, which prevent a node from receiving requests or responding."""
-EXECUTION = re.compile(rb'"execution": *"(?:0x)?([0-9a-fA-F]{64})"')
-CUT_OFF_LINE = re.compile(rb'"reason": *"(?:%s)"' % "|".join(sorted(CUT_OFF)).encode())
+EXECUTION_FIELD_PATTERN = re.compile(rb'"execution": *"(?:0x)?([0-9a-fA-F]{64})"')
+CONNECTIVITY_LINE_PATTERN = re.compile(
+    rb'"reason": *"(?:%s)"' % "|".join(sorted(CONNECTIVITY_CODES)).encode()
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +54,7 @@ def log_files(network_file: Path, named: Sequence[Path]) -> list[Path]:
             raise ConfigError(Reason.INVALID_CONFIG, f"--log {path}: there is no such file.")
     folder = network_file.resolve().parent
     return list(named) or sorted(
-        path for pattern in NODE_LOGS for path in folder.glob(pattern) if path.is_file()
+        path for pattern in NODE_LOG_GLOBS for path in folder.glob(pattern) if path.is_file()
     )
 
 
@@ -79,7 +85,7 @@ class LogReader:
         with self.path.open("rb") as file:
             file.seek(self._position)
             for text in file:
-                is_relevant = self._tells(text)
+                is_relevant = self._is_relevant(text)
                 is_left_out = self._is_connected and not is_relevant
                 line = None if is_left_out else parse_line(text.decode("utf-8", errors="replace"), node)
                 if line is None and not text.endswith(b"\n"):
@@ -90,13 +96,13 @@ class LogReader:
                     self._is_connected = not is_relevant
         return self._lines
 
-    def _tells(self, text: bytes) -> bool:
+    def _is_relevant(self, text: bytes) -> bool:
         if self.about is None:
             return True
-        match = EXECUTION.search(text)
+        match = EXECUTION_FIELD_PATTERN.search(text)
         if match is not None and bytes.fromhex(match[1].decode()) in self.about:
             return True
-        return CUT_OFF_LINE.search(text) is not None
+        return CONNECTIVITY_LINE_PATTERN.search(text) is not None
 
 
 def parse_line(text: str, node: str) -> LogLine | None:
@@ -136,17 +142,19 @@ def answers_in_logs(lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapp
     problems: dict[Address, Problem] = {}
     # Check only each node's last line: a node that has reconnected logs something else after the failure.
     for line in {entry.node: entry for entry in operator_lines if entry.at <= until}.values():
-        if line.reason in CUT_OFF and line.at >= attempt.started_at:
+        if line.reason in CONNECTIVITY_CODES and line.at >= attempt.started_at:
             problems[operators[line.node]] = Problem(
                 line.reason, Source.LOG, line.detail or line.error, line.at
             )
     if attempt.schedule is not None:
-        return with_problems(problems)
+        return answers_from_problems(problems)
     phase_key = (attempt.slot.execution_id, attempt.slot.phase_index)
     for line in operator_lines:
         if (line.execution_id, line.phase) != phase_key or not line.reason or line.at < attempt.started_at:
             continue
         operator = operators[line.node]
-        if operator not in problems or says_more(reason_by_code(line.reason), problems[operator].reason):
+        if operator not in problems or is_more_informative(
+            reason_by_code(line.reason), problems[operator].reason
+        ):
             problems[operator] = Problem(line.reason, Source.LOG, at=line.at)
-    return with_problems(problems)
+    return answers_from_problems(problems)

@@ -15,11 +15,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
-from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Tick
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import check_subject, subject_of
 from messages.types import Attestation, Observation, PhaseRequest, Proposal, Refusal, SeriesProposal
 from messages.wire import Message, decode, encode
@@ -30,7 +30,7 @@ FIELDS = {"at", "subject", "message"}
 UNSIGNED = bytes(SIGNATURE_BYTES)
 
 
-def bare(message: Message) -> Message | None:
+def strip_message(message: Message) -> Message | None:
     """Strip the fields that are irrelevant to participation, so that repeated messages compare equal.
 
     For requests and proposals only their existence matters, and for refusals only the reason. Returns None for message
@@ -60,12 +60,12 @@ def bare(message: Message) -> Message | None:
             return None
 
 
-def merged(*records: Record) -> dict[Message, int]:
+def merge_records(*records: Record) -> dict[Message, int]:
     """Merge records, keeping each message's earliest time. The order of the records does not matter."""
-    return earliest(item for record in records for item in record.items())
+    return keep_earliest(item for record in records for item in record.items())
 
 
-def earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]:
+def keep_earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]:
     """Deduplicate messages, keeping the earliest time of each."""
     found: dict[Message, int] = {}
     for message, at in messages:
@@ -79,20 +79,20 @@ def slot_of(message: Message) -> ObservationSlot:
     return (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
 
 
-def is_ahead(message: Message) -> bool:
+def is_speculative(message: Message) -> bool:
     """Return True if the message was sent speculatively, before the phase started. Always False for refusals."""
     match message:
         case PhaseRequest():
             return message.certified is not None
         case Observation():
-            return message.slot.tick == OBSERVED_AHEAD
+            return message.slot.tick == SPECULATIVE_OBSERVATION_TICK
         case Attestation() | Proposal():
-            return message.slot.round >= FIRST_ROUND_AHEAD
+            return message.slot.round >= FIRST_SPECULATIVE_ROUND
         case _:
             return False
 
 
-def by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]]:
+def group_by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]]:
     """Group a record's messages by phase attempt."""
     found: dict[ObservationSlot, dict[Message, int]] = {}
     for message, at in record.items():
@@ -120,14 +120,14 @@ def decode_record(data: bytes) -> dict[Message, int]:
     messages = []
     for number, line in enumerate(data.splitlines(), start=1):
         try:
-            messages.append(_read(line))
+            messages.append(_parse_line(line))
         except (DecodeError, ValueError, TypeError, KeyError) as error:
             detail = error.detail if isinstance(error, DecodeError) else f"{error}."
             raise DecodeError(Reason.MALFORMED, f"Line {number} of the record: {detail}") from error
-    return earliest(messages)
+    return keep_earliest(messages)
 
 
-def _read(line: bytes) -> tuple[Message, int]:
+def _parse_line(line: bytes) -> tuple[Message, int]:
     fields = json.loads(line)
     if not isinstance(fields, dict) or fields.keys() != FIELDS:
         raise ValueError(f"expected the fields {', '.join(sorted(FIELDS))}")
@@ -135,7 +135,7 @@ def _read(line: bytes) -> tuple[Message, int]:
         raise ValueError("`at` is not a number of milliseconds")
     message = decode(b64decode(fields["message"], validate=True))
     check_subject(message, fields["subject"])
-    stripped = bare(message)
+    stripped = strip_message(message)
     if stripped is None:
         raise ValueError("this message type is not valid in a participation record")
     return stripped, fields["at"]

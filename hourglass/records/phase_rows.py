@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.tasks.values import TaskStatus, TaskView
 from hourglass.reasons import reason_by_code
-from hourglass.records.status_answers import Snapshot, by_phase, counted, progress
+from hourglass.records.status_answers import Snapshot, by_phase, describe_progress, tally_snapshot
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, status_at
@@ -32,13 +32,13 @@ def phase_rows(
             events_by_phase.setdefault(index, []).append(logged)
     rows = []
     for index, phase in enumerate(definition.phases):
-        row = _row(index, phase, execution, events_by_phase.get(index, ()), now)
+        row = _chain_columns(index, phase, execution, events_by_phase.get(index, ()), now)
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
-        rows.append(row | _by_aggregator(snapshot_by_phase.get(index), names or {}, is_undecided))
+        rows.append(row | _aggregator_columns(snapshot_by_phase.get(index), names or {}, is_undecided))
     return rows
 
 
-def _row(
+def _chain_columns(
     index: int,
     phase: PhaseDefinition,
     execution: ExecutionState,
@@ -48,7 +48,9 @@ def _row(
     state = execution.phase(PhaseIndex(index))
     status, completed = status_at(state, now), state.completed
     seconds_left = state.started.deadline - now if state.started is not None and status in OPEN else ""
-    signed_bps = None if completed is None else completed.signed_weight * FULL // completed.total_weight
+    signed_bps = (
+        None if completed is None else completed.signed_weight * FULL_BASIS_POINTS // completed.total_weight
+    )
     return {
         "phase": index,
         "name": phase.name,
@@ -61,7 +63,7 @@ def _row(
         "seconds left": seconds_left,
         "result": "0x" + completed.result.hex() if completed is not None and completed.result else "",
         "ticks": "",
-        "stake signed": "" if signed_bps is None else f"{signed_bps * 100 / FULL:.1f} %",
+        "stake signed": "" if signed_bps is None else f"{signed_bps * 100 / FULL_BASIS_POINTS:.1f} %",
         "signed bps": signed_bps,
         "signed by": [],
         "not counted": "",
@@ -91,22 +93,24 @@ def task_row(task: TaskView, snapshots: Iterable[Snapshot], names: Mapping[str, 
         "signed by": [],
         "not counted": "",
         "transactions": [],
-    } | _by_aggregator(by_phase(snapshots).get(0), names, task.status is TaskStatus.CREATED)
+    } | _aggregator_columns(by_phase(snapshots).get(0), names, task.status is TaskStatus.CREATED)
 
 
-def _by_aggregator(phase: Snapshot | None, names: Mapping[str, str], is_undecided: bool) -> dict[str, Any]:
+def _aggregator_columns(
+    phase: Snapshot | None, names: Mapping[str, str], is_undecided: bool
+) -> dict[str, Any]:
     if phase is None:
         return {}
-    tally = counted(phase)
+    tally = tally_snapshot(phase)
     signers = next(iter(tally.results.values()), ())
     # Avoid dividing by zero if the operator set has no stake.
     stake, total = tally.stake(signers)[0], tally.totals[0] or 1
     labels = {operator: names.get(str(operator), str(operator)) for operator in tally.weights}
     return {
-        "progress": progress(phase) if is_undecided else "",
-        "ticks": _ticks(phase["ticks"]),
-        "stake signed": f"{stake * 100 / total:.1f} % of {phase['threshold_bps'] * 100 / FULL:.2f} %",
-        "signed bps": stake * FULL // total,
+        "progress": describe_progress(phase) if is_undecided else "",
+        "ticks": _format_ticks(phase["ticks"]),
+        "stake signed": f"{stake * 100 / total:.1f} % of {phase['threshold_bps'] * 100 / FULL_BASIS_POINTS:.2f} %",
+        "signed bps": stake * FULL_BASIS_POINTS // total,
         "signed by": [labels[operator] for operator in signers],
         "not counted": "\n".join(
             f"{labels[operator]}: {_with_summary(problem.code)}"
@@ -115,7 +119,7 @@ def _by_aggregator(phase: Snapshot | None, names: Mapping[str, str], is_undecide
     }
 
 
-def _ticks(ticks: Mapping[str, Any] | None) -> str:
+def _format_ticks(ticks: Mapping[str, Any] | None) -> str:
     if ticks is None:
         return ""
     missed = sum(tick["missed"] for tick in ticks["known"])

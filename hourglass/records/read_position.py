@@ -14,7 +14,7 @@ from typing import Any, Self
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
-FORM = "c1"
+CURSOR_PREFIX = "c1"
 """The version prefix of every cursor, which distinguishes a cursor from a time in `--since`."""
 KEY_BYTES = 6
 
@@ -32,13 +32,13 @@ class ReadPosition:
 
     def __str__(self) -> str:
         keys = urlsafe_b64encode(b"".join(sorted(self.keys))).decode("ascii")
-        return f"{FORM}:{self.block}:{self.at}:{keys}"
+        return f"{CURSOR_PREFIX}:{self.block}:{self.at}:{keys}"
 
     @classmethod
     def parse(cls, text: str) -> Self | None:
         """Parse a cursor, or return None for other text. Raises ConfigError(INVALID_CONFIG) for a corrupt cursor."""
         form, _, rest = text.partition(":")
-        if form != FORM:
+        if form != CURSOR_PREFIX:
             return None
         try:
             block, at, encoded_keys = rest.split(":")
@@ -52,7 +52,7 @@ class ReadPosition:
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
 
 
-def key_of(value: object) -> bytes:
+def cursor_key(value: object) -> bytes:
     """Return a short hash of `repr(value)`. Programs store cursors, so the `repr` of hashed values must stay stable."""
     return sha256(repr(value).encode()).digest()[:KEY_BYTES]
 

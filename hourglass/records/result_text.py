@@ -15,11 +15,11 @@ from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
 
 MAX_CHARACTERS = 2_000
 """Maximum number of characters of a value on a console page. The status API returns the full value."""
-MAX_IN_SENTENCE = 40
+MAX_INLINE_TEXT_CHARS = 40
 """Maximum number of characters of a text value quoted in a sentence. Long enough to show differences at the end of
 typical values.
 """
-MAX_HEXADECIMAL = len("0x") + 16
+MAX_INLINE_HEX_CHARS = len("0x") + 16
 """Maximum number of characters of a hex value quoted in a sentence."""
 MAX_BYTES = 32
 """Values longer than this are truncated when displayed in hexadecimal."""
@@ -30,7 +30,7 @@ MAX_NUMBER = 10**40
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class DecodedResult:
     """A result's bytes, together with their most likely human-readable interpretation."""
 
     data: bytes
@@ -50,7 +50,7 @@ class Reading:
     @property
     def text(self) -> str:
         """The text, truncated to fit a console page."""
-        return cut(self.whole, MAX_CHARACTERS)
+        return truncate(self.whole, MAX_CHARACTERS)
 
     @property
     def brief(self) -> str:
@@ -58,13 +58,13 @@ class Reading:
         if self.number is not None:
             value = str(self.number)
         elif self.form == "text":
-            value = repr(cut(self.value, MAX_IN_SENTENCE))
+            value = repr(truncate(self.value, MAX_INLINE_TEXT_CHARS))
         else:
-            value = cut("0x" + self.data.hex(), MAX_HEXADECIMAL)
+            value = truncate("0x" + self.data.hex(), MAX_INLINE_HEX_CHARS)
         return value + (", and stop" if self.stops else "")
 
 
-def read(data: bytes, *, of_tick: bool = False) -> Reading:
+def decode_for_display(data: bytes, *, of_tick: bool = False) -> DecodedResult:
     """Decode a result for display, falling back to hexadecimal.
 
     Set `of_tick` for a value observed or signed at a tick, which also carries a flag that ends the series.
@@ -72,61 +72,61 @@ def read(data: bytes, *, of_tick: bool = False) -> Reading:
     if of_tick:
         with suppress(ValueError):
             tick = certified_value(data)
-            return replace(read(tick.value), stops=tick.stop)
+            return replace(decode_for_display(tick.value), stops=tick.stop)
     with suppress(ValueError):
         latest = decode_latest(data)
-        value = "no value" if latest.value is None else f"the latest {_single(latest.value).text}"
-        return Reading(data, LATEST, f"{latest.count} of {latest.ticks} ticks: {value}")
+        value = "no value" if latest.value is None else f"the latest {_decode_single(latest.value).text}"
+        return DecodedResult(data, LATEST, f"{latest.count} of {latest.ticks} ticks: {value}")
     try:
         series = decode_series(data)
     except ValueError:
-        return _single(data)
-    values = ", ".join(f"{tick}: {_item(value)}" for tick, value in series)
-    return Reading(data, SERIES, f"{series.count} of {series.ticks} ticks: {values}")
+        return _decode_single(data)
+    values = ", ".join(f"{tick}: {_format_item(value)}" for tick, value in series)
+    return DecodedResult(data, SERIES, f"{series.count} of {series.ticks} ticks: {values}")
 
 
-def _single(data: bytes) -> Reading:
+def _decode_single(data: bytes) -> DecodedResult:
     """Decode a value that is not a series."""
     with suppress(ValueError):
         text = TEXT.decode(data)
         if text and text.replace("\n", "").replace("\t", "").isprintable():
-            return Reading(data, "text", text)
+            return DecodedResult(data, "text", text)
     with suppress(ValueError):
         number = INT.decode(data)
         if abs(number) < MAX_NUMBER:
-            return Reading(data, "number", f"{number:,}", number)
+            return DecodedResult(data, "number", f"{number:,}", number)
     with suppress(ValueError):
-        return _listed(data, "list of text", map(repr, TEXTS.decode(data)))
+        return _list_result(data, "list of text", map(repr, TEXTS.decode(data)))
     with suppress(ValueError):
-        return _listed(data, "list of numbers", map(str, INTS.decode(data)))
+        return _list_result(data, "list of numbers", map(str, INTS.decode(data)))
     with suppress(ValueError):
-        return _listed(data, "list of bytes", ("0x" + item.hex() for item in BYTES_LIST.decode(data)))
-    return Reading(data, "bytes", "0x" + data.hex() if data else "nothing")
+        return _list_result(data, "list of bytes", ("0x" + item.hex() for item in BYTES_LIST.decode(data)))
+    return DecodedResult(data, "bytes", "0x" + data.hex() if data else "nothing")
 
 
-def _item(data: bytes) -> str:
+def _format_item(data: bytes) -> str:
     """Format one value of a series. Numbers get no thousands separators, because commas separate the values."""
-    reading = _single(data)
+    reading = _decode_single(data)
     return reading.text if reading.number is None else str(reading.number)
 
 
-def _listed(data: bytes, form: str, items: Iterable[str]) -> Reading:
-    return Reading(data, form, f"[{', '.join(items)}]")
+def _list_result(data: bytes, form: str, items: Iterable[str]) -> DecodedResult:
+    return DecodedResult(data, form, f"[{', '.join(items)}]")
 
 
-def hexadecimal(data: bytes) -> str:
+def format_hex(data: bytes) -> str:
     """Format bytes as hex. Long values are truncated and followed by their length."""
     if len(data) <= MAX_BYTES:
         return "0x" + data.hex()
     return f"0x{data[:MAX_BYTES].hex()}… ({len(data)} bytes)"
 
 
-def cut(text: str, max_chars: int) -> str:
+def truncate(text: str, max_chars: int) -> str:
     """Truncate text to `max_chars` characters, appending an ellipsis if it was shortened."""
     return text if len(text) <= max_chars else text[:max_chars] + "…"
 
 
-def alike(first: AnyStr, second: AnyStr) -> int:
+def common_prefix_length(first: AnyStr, second: AnyStr) -> int:
     """Return the length of the common prefix. Uses binary search, because results may be long."""
     low, high = 0, min(len(first), len(second))
     while low < high:

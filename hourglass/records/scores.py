@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from hourglass.certificate.stake_tally import FULL
-from hourglass.records.standings import Latency, Participation, Standing
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.records.standings import Latency, Participation, ParticipationOutcome
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-MEDIAN, MOST, NEARLY_ALL = 50, 95, 99
+MEDIAN, P95, P99 = 50, 95, 99
 """The latency percentiles that scores report."""
 
 
@@ -47,8 +47,8 @@ class Tier(Enum):
     GOLD = "gold", "gold", 9_900, 2_500, 300
     SILVER = "silver", "silver", 9_700, 5_000, 100
     BRONZE = "bronze", "bronze", 9_000, 8_000, 30
-    NONE = "none", "none", 0, FULL, 30
-    TOO_EARLY = "too_early", "not enough phases yet", 0, FULL, 0
+    NONE = "none", "none", 0, FULL_BASIS_POINTS, 30
+    TOO_EARLY = "too_early", "not enough phases yet", 0, FULL_BASIS_POINTS, 0
 
 
 def tier_of(phases: int, in_time: int, total: int, p95_bps: int | None) -> Tier:
@@ -64,7 +64,7 @@ def tier_of(phases: int, in_time: int, total: int, p95_bps: int | None) -> Tier:
         tier
         for tier in Tier
         if phases >= tier.fewest_phases
-        and in_time * FULL >= tier.least_share_bps * total
+        and in_time * FULL_BASIS_POINTS >= tier.least_share_bps * total
         and (p95_bps is None or p95_bps <= tier.greatest_p95_bps or tier.least_share_bps == 0)
     )
 
@@ -75,7 +75,7 @@ class Score:
 
     operator: Address
     operator_set: OperatorSetId
-    standings: Mapping[Standing, int]
+    standings: Mapping[ParticipationOutcome, int]
     """Number of attempts per participation outcome. Every outcome has an entry, and they sum to all assigned attempts.
     """
     stake_in_time: int
@@ -102,7 +102,7 @@ class Score:
     @property
     def share_bps(self) -> int | None:
         """The on-time share of the counted attempts in basis points, rounded down. None if no attempt counts."""
-        return _share(self.standings[Standing.IN_TIME], self.counted)
+        return _share(self.standings[ParticipationOutcome.IN_TIME], self.counted)
 
     @property
     def stake_share_bps(self) -> int | None:
@@ -122,15 +122,15 @@ class Score:
     def tier(self) -> Tier:
         """The operator's SLA tier, from its stake-weighted share, or the unweighted share if it never had stake."""
         relative_latencies_bps = [
-            latency.ms * FULL // max(latency.timeout_ms, 1) for latency in self.latencies
+            latency.ms * FULL_BASIS_POINTS // max(latency.timeout_ms, 1) for latency in self.latencies
         ]
         in_time, total = self.stake_in_time, self.stake_counted
         if total == 0:
-            in_time, total = self.standings[Standing.IN_TIME], self.counted
-        return tier_of(self.counted, in_time, total, percentile(relative_latencies_bps, MOST))
+            in_time, total = self.standings[ParticipationOutcome.IN_TIME], self.counted
+        return tier_of(self.counted, in_time, total, percentile(relative_latencies_bps, P95))
 
 
-def scores_of(participations: Iterable[Participation]) -> list[Score]:
+def compute_scores(participations: Iterable[Participation]) -> list[Score]:
     """Return one score per operator and operator set, sorted by set and then by operator."""
     grouped: dict[tuple[OperatorSetId, Address], list[Participation]] = defaultdict(list)
     for participation in participations:
@@ -144,8 +144,8 @@ def _score(operator_set: OperatorSetId, operator: Address, participations: Seque
     return Score(
         operator,
         operator_set,
-        {standing: standings[standing] for standing in Standing},
-        sum(entry.stake for entry in participations if entry.standing is Standing.IN_TIME),
+        {standing: standings[standing] for standing in ParticipationOutcome},
+        sum(entry.stake for entry in participations if entry.standing is ParticipationOutcome.IN_TIME),
         sum(entry.stake for entry in participations if entry.standing.counts),
         tuple(sorted(reasons.items(), key=lambda entry: (-entry[1], entry[0]))),
         tuple(sorted(entry.latency for entry in participations if entry.latency)),
@@ -162,4 +162,4 @@ def percentile(values: Sequence[int], percent: int) -> int | None:
 
 
 def _share(part: int, whole: int) -> int | None:
-    return part * FULL // whole if whole else None
+    return part * FULL_BASIS_POINTS // whole if whole else None

@@ -9,9 +9,17 @@ from typing import TYPE_CHECKING, Any
 from hourglass.bus.port import StreamReader
 from hourglass.certificate.operator_table import CurveType
 from hourglass.errors import BusError
-from hourglass.monitoring.status_client import ask_phases, ask_readiness, ask_status
+from hourglass.monitoring.status_client import fetch_phases, fetch_readiness, fetch_status
 from hourglass.reasons import Reason
-from hourglass.records.answers import NOTHING_KNOWN, Answer, Answers, Problem, Source, joined, with_problems
+from hourglass.records.answers import (
+    NOTHING_KNOWN,
+    Answer,
+    Answers,
+    Problem,
+    Source,
+    answers_from_problems,
+    merge_answers,
+)
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.node_logs import LogLine, answers_in_logs
 from hourglass.records.status_answers import answers_of, ticks_of
@@ -23,7 +31,7 @@ if TYPE_CHECKING:
     from hourglass.records.bus import AgentPositions
     from hourglass.records.bus_answers import BusMessages
 
-MAX_BEHIND_S = 120
+MAX_AGGREGATOR_LAG_S = 120
 """Seconds by which an aggregator may trail the chain before it counts as lagging. This allows for block time and
 confirmations.
 """
@@ -52,7 +60,7 @@ class Sources:
 
     async def snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Fetch all aggregators' snapshots of the execution's phase attempts."""
-        queries = [asyncio.to_thread(ask_phases, url, execution_id, self.token) for url in self.aggregators]
+        queries = [asyncio.to_thread(fetch_phases, url, execution_id, self.token) for url in self.aggregators]
         return [phase for phases in await asyncio.gather(*queries) for phase in phases or ()]
 
     async def verdict(self, attempt: PhaseAttempt, is_latest: bool = True) -> Verdict:
@@ -65,57 +73,62 @@ class Sources:
         parts = [answers_of(snapshots, attempt)]
         if is_latest:
             parts.append(answers_in_logs(self.logs, attempt, self.names))
-        on_bus = await self._on_bus(attempt)
-        parts.append(await self._heard(attempt, parts[0], on_bus))
+        on_bus = await self._read_bus(attempt)
+        parts.append(await self._answers_from_bus(attempt, parts[0], on_bus))
         if attempt.is_open:
-            parts.append(await self._aggregators_now(attempt))
-        if self._keys_have_ended(attempt):
+            parts.append(await self._fetch_aggregator_problems(attempt))
+        if self._is_past_bn254_cutoff(attempt):
             problem = Problem(Reason.BN254_ENDED.code, Source.CHAIN, at=self.bn254_end)
             if not any(
                 reported.code == problem.code for part in parts for reported in part.aggregator_problems
             ):
                 parts.append(Answers(aggregator_problems=(problem,), is_complete=False))
-        verdict = explain(attempt, joined(parts))
+        verdict = explain(attempt, merge_answers(parts))
         if attempt.schedule is None or attempt.waiting:
             return verdict
         ticks = []
         for tick in ticks_of(attempt, snapshots):
             from_aggregators = answers_of(snapshots, tick)
             ticks.append(
-                explain(tick, joined((from_aggregators, await self._heard(tick, from_aggregators, on_bus))))
+                explain(
+                    tick,
+                    merge_answers(
+                        (from_aggregators, await self._answers_from_bus(tick, from_aggregators, on_bus))
+                    ),
+                )
             )
         return with_ticks(verdict, ticks)
 
-    def _keys_have_ended(self, attempt: PhaseAttempt) -> bool:
+    def _is_past_bn254_cutoff(self, attempt: PhaseAttempt) -> bool:
         """Return True if the BN254 cutoff passed before the attempt had a result."""
         if self.bn254_end is None or attempt.is_task or attempt.status is PhaseStatus.COMPLETED:
             return False
         is_over = self.bn254_end < min(attempt.as_of, attempt.deadline)
         return attempt.table.curve is CurveType.BN254 and is_over
 
-    async def _aggregators_now(self, attempt: PhaseAttempt) -> Answers:
+    async def _fetch_aggregator_problems(self, attempt: PhaseAttempt) -> Answers:
         """Fetch the problems that currently block the aggregators, such as failing readiness checks."""
-        queries = [asyncio.to_thread(_problems_of, url, self.token, attempt) for url in self.aggregators]
+        queries = [asyncio.to_thread(_fetch_problems, url, self.token, attempt) for url in self.aggregators]
         problems = [problem for reported in await asyncio.gather(*queries) for problem in reported]
         return Answers(aggregator_problems=tuple(problems), is_complete=False)
 
     # ── The bus ───────────────────────────────────────────────────────────────────────────────────────
 
-    async def _on_bus(self, attempt: PhaseAttempt) -> "tuple[BusMessages, AgentPositions] | None":
+    async def _read_bus(self, attempt: PhaseAttempt) -> "tuple[BusMessages, AgentPositions] | None":
         """Read the attempt's messages from the bus. Return None if the bus cannot be read."""
         if self.bus is None:
             return None
         # Imported lazily, because programs that use `hourglass.client` without the bus may have their own `messages`
         # module.
-        from hourglass.records.bus import AgentPositions, messages_about
+        from hourglass.records.bus import AgentPositions, read_attempt_messages
 
         try:
-            return await messages_about(self.bus, attempt), AgentPositions(self.bus)
+            return await read_attempt_messages(self.bus, attempt), AgentPositions(self.bus)
         except BusError as error:
-            self._give_up_bus(error)
+            self._handle_bus_error(error)
             return None
 
-    async def _heard(
+    async def _answers_from_bus(
         self,
         attempt: PhaseAttempt,
         from_aggregators: Answers,
@@ -127,7 +140,7 @@ class Sources:
         if on_bus is None:
             return NOTHING_KNOWN
         all_messages, positions = on_bus
-        messages, is_tick = all_messages.about(attempt), bool(attempt.slot.tick)
+        messages, is_tick = all_messages.for_attempt(attempt), bool(attempt.slot.tick)
         asked_at = messages.asked_at
         if asked_at is None:
             # While ticks are running there is no request for the whole phase, so a request for any tick counts.
@@ -142,32 +155,36 @@ class Sources:
             return from_bus
         answered = {
             operator
-            for operator, answer in joined((from_aggregators, from_bus)).by_operator.items()
+            for operator, answer in merge_answers((from_aggregators, from_bus)).by_operator.items()
             if answer != Answer()
         }
         silent = [member.address for member in attempt.table.operators if member.address not in answered]
         try:
-            problems = {operator: await positions.problem_of(operator, asked_at) for operator in silent}
+            problems = {operator: await positions.explain_silence(operator, asked_at) for operator in silent}
         except BusError as error:
             # Bus configurations from earlier releases let observers read messages, but not consumer positions.
-            self._give_up_bus(error)
+            self._handle_bus_error(error)
             return from_bus
-        return joined((from_bus, with_problems(problems)))
+        return merge_answers((from_bus, answers_from_problems(problems)))
 
-    def _give_up_bus(self, error: BusError) -> None:
+    def _handle_bus_error(self, error: BusError) -> None:
         """Report a bus failure and stop using the bus. Permission errors are common, and are ignored."""
         if error.reason is not Reason.BUS_DENIED:
             self.on_bus_failure(error)
             self.bus = None
 
 
-def _problems_of(url: str, token: str, attempt: PhaseAttempt) -> list[Problem]:
-    checks = ask_readiness(url, token).values()
+def _fetch_problems(url: str, token: str, attempt: PhaseAttempt) -> list[Problem]:
+    checks = fetch_readiness(url, token).values()
     problems = [
         Problem(check["reason"], Source.AGGREGATOR, check["says"]) for check in checks if not check["passes"]
     ]
-    read_to = (ask_status(url, token) or {}).get("chain_time")
-    if read_to is not None and read_to < attempt.started_at and attempt.as_of - read_to > MAX_BEHIND_S:
+    read_to = (fetch_status(url, token) or {}).get("chain_time")
+    if (
+        read_to is not None
+        and read_to < attempt.started_at
+        and attempt.as_of - read_to > MAX_AGGREGATOR_LAG_S
+    ):
         detail = f"an aggregator has read the chain up to {attempt.as_of - read_to} s ago"
         problems.append(Problem(Reason.ENDPOINT_LAGS.code, Source.AGGREGATOR, detail))
     return problems

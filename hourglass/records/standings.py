@@ -12,33 +12,33 @@ from enum import Enum
 
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.records.answers import CAME_TOO_LATE, Answer, Problem, SignedResult, Source
+from hourglass.records.answers import EXPIRED_REQUEST_CODES, Answer, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus_answers import (
     SECOND_MS,
+    drop_discarded_speculation,
     first_observations,
-    proven_attestations,
     signed_results,
-    to_last_question,
+    verify_attestations,
 )
-from hourglass.records.participation_record import Record, by_attempt
+from hourglass.records.participation_record import Record, group_by_attempt
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId, StakeWeight, Tick
 from hourglass.workflow.series import TickValue
 from messages.types import Attestation, Observation, PhaseRequest, Proposal, Refusal, SeriesProposal
 from messages.wire import Message, encode
 
-LIARS = 3
+BYZANTINE_DIVISOR = 3
 """Up to 1 in this many parts of the stake (one third) is assumed to be Byzantine."""
 
 
-class Standing(Enum):
+class ParticipationOutcome(Enum):
     """An operator's participation outcome in one attempt. `counts` is True if the outcome affects the score."""
 
     counts: bool
     meaning: str
 
-    def __new__(cls, code: str, counts: bool, meaning: str) -> "Standing":
+    def __new__(cls, code: str, counts: bool, meaning: str) -> "ParticipationOutcome":
         """Create an outcome from its code, whether it affects the score, and its description."""
         standing = object.__new__(cls)
         standing._value_ = code
@@ -107,7 +107,7 @@ class Standing(Enum):
     )
 
 
-SIGNED = (Standing.IN_TIME, Standing.LATE, Standing.WRONG)
+SIGNED_OUTCOMES = (ParticipationOutcome.IN_TIME, ParticipationOutcome.LATE, ParticipationOutcome.WRONG)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -130,7 +130,7 @@ class Participation:
     operator: Address
     stake: StakeWeight
     """The operator's stake. If the table has several stake weight types, this is the first."""
-    standing: Standing
+    standing: ParticipationOutcome
     reason: str = ""
     """The reason code if the operator refused, otherwise empty."""
     latency: Latency | None = None
@@ -159,14 +159,16 @@ def judge_all(attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entro
     Once an operator has signed a phase speculatively, it is known to be capable of that, and its later silence in
     speculative attempts at that phase counts against it.
     """
-    messages_by_attempt = by_attempt(messages)
+    messages_by_attempt = group_by_attempt(messages)
     speculative_signers: dict[tuple[OperatorSetId, PhaseDefinition], set[Address]] = defaultdict(set)
     judged = []
     for attempt in attempts:
         capable = speculative_signers[attempt.table.operator_set, attempt.phase]
         judged.append(judge(attempt, messages_by_attempt.get(attempt.slot, {}), entropy, capable))
-        if attempt.is_certified_ahead:
-            capable |= {part.operator for part in judged[-1].participations if part.standing in SIGNED}
+        if attempt.is_certified_speculatively:
+            capable |= {
+                part.operator for part in judged[-1].participations if part.standing in SIGNED_OUTCOMES
+            }
     return judged
 
 
@@ -182,16 +184,16 @@ def judge(
             result.
         able: The operators known to sign this phase speculatively.
     """
-    messages = to_last_question(attempt, messages)
+    messages = drop_discarded_speculation(attempt, messages)
     ticks = {} if attempt.series is None else attempt.series.values
-    relevant = {message: at for message, at in messages.items() if _can_matter(message, attempt, ticks)}
-    proven = proven_attestations(attempt, relevant, entropy)
+    relevant = {message: at for message, at in messages.items() if _is_relevant(message, attempt, ticks)}
+    proven = verify_attestations(attempt, relevant, entropy)
     # Observations matter only if there is no result or it was signed speculatively. Otherwise the signatures decide.
-    needs_observations = attempt.certified is None or attempt.is_certified_ahead
+    needs_observations = attempt.certified is None or attempt.is_certified_speculatively
     observed = first_observations(attempt, messages) if needs_observations else {}
-    discarded = _said_in_vain(attempt, (*proven, *observed.values()))
+    discarded = _discarded_responses(attempt, (*proven, *observed.values()))
     refusals = _last_refusals(attempt, messages)
-    request = _first_question(attempt, messages)
+    request = _first_request(attempt, messages)
     counted = {
         attestation: digest
         for attestation, digest in proven.items()
@@ -211,11 +213,11 @@ def judge(
         )
         for operator in {**signed, **observed, **refusals}
     }
-    judging = _Judging(
+    judging = _ParticipationClassifier(
         attempt,
         attempt.certified_digest,
         answers,
-        [operator for operator, answer in answers.items() if answer.is_given],
+        [operator for operator, answer in answers.items() if answer.has_responded],
         None if request is None else messages[request] / SECOND_MS,
         signers,
         frozenset(able) - {response.operator for response in discarded},
@@ -233,7 +235,7 @@ def judge(
     )
 
 
-def _can_matter(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]) -> bool:
+def _is_relevant(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]) -> bool:
     """Return True for an attestation that can affect the classification.
 
     These are attestations from the certified round (or any round if there is no result), and tick attestations whose
@@ -249,14 +251,14 @@ def _can_matter(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, by
     return attempt.certified is None or message.slot.round == attempt.certified.round
 
 
-def _said_in_vain(
+def _discarded_responses(
     attempt: PhaseAttempt, answers: Iterable[Attestation | Observation]
 ) -> set[Attestation | Observation]:
     """Return the speculative responses made for inputs that did not materialize.
 
     They do not count as responses, and they prevent the operator from signing another result speculatively.
     """
-    if not attempt.is_certified_ahead:
+    if not attempt.is_certified_speculatively:
         return set()
     return {response for response in answers if response.inputs_hash != attempt.inputs.hash}
 
@@ -276,7 +278,7 @@ def _problem(refusal: Refusal, messages: Record) -> Problem:
     return Problem(refusal.reason_code, Source.BUS, at=messages[refusal] / SECOND_MS)
 
 
-def _first_question(attempt: PhaseAttempt, messages: Record) -> Message | None:
+def _first_request(attempt: PhaseAttempt, messages: Record) -> Message | None:
     """Return the message that the result's signers responded to, or None if there is no result.
 
     This is the first request, or the certified round's first proposal for phases with rounds. Its signature is not
@@ -296,57 +298,67 @@ def _first_question(attempt: PhaseAttempt, messages: Record) -> Message | None:
 
 
 @dataclass(frozen=True, slots=True)
-class _Judging:
+class _ParticipationClassifier:
     """The verified data from which one attempt's participation is classified. Times are in seconds."""
 
     attempt: PhaseAttempt
     certified: Digest | None
     """The digest of the certified result, or None if there is no result."""
     answers: Mapping[Address, Answer]
-    witnesses: Sequence[Address]
+    responders: Sequence[Address]
     """The operators that observed or signed anything."""
     asked_at: float | None
     tick_signers: Mapping[Tick, set[Address]]
     """The signers of certified ticks whose signatures are known."""
-    able: Collection[Address]
+    speculative_signers: Collection[Address]
     """The operators that could have signed the phase speculatively."""
 
     def participation(self, operator: Address) -> Participation:
         """Classify one table member's participation."""
         answer = self.answers.get(operator, Answer())
-        standing = self._standing(operator, answer)
+        standing = self._classify(operator, answer)
         return Participation(
             self.attempt.slot,
             self.attempt.table.operator_set,
             operator,
             self.attempt.stake([operator]),
             standing,
-            answer.problem.code if standing is Standing.REFUSED and answer.problem is not None else "",
+            answer.problem.code
+            if standing is ParticipationOutcome.REFUSED and answer.problem is not None
+            else "",
             self._latency(standing, answer),
             sum(operator in signers for signers in self.tick_signers.values()),
             len(self.tick_signers),
         )
 
-    def _standing(self, operator: Address, answer: Answer) -> Standing:
+    def _classify(self, operator: Address, answer: Answer) -> ParticipationOutcome:
         certified, signed = self.attempt.certified, answer.signed
         if certified is None:
             if answer.is_conflicting:
-                return Standing.WRONG
-            times = [*map(_time, signed), *([] if answer.observed_at is None else [answer.observed_at])]
+                return ParticipationOutcome.WRONG
+            times = [*map(_signed_at, signed), *([] if answer.observed_at is None else [answer.observed_at])]
             if times:
-                return Standing.UNDECIDED if _is_by(min(times), self.attempt.deadline) else Standing.LATE
-            return self._without_answer(answer)
+                return (
+                    ParticipationOutcome.UNDECIDED
+                    if _is_no_later_than(min(times), self.attempt.deadline)
+                    else ParticipationOutcome.LATE
+                )
+            return self._classify_missing(answer)
         if any(result.digest != self.certified for result in signed):
-            return Standing.WRONG
+            return ParticipationOutcome.WRONG
         if certified.signers is not None and operator in certified.signers:
-            return Standing.IN_TIME
+            return ParticipationOutcome.IN_TIME
         if signed:
-            return Standing.IN_TIME if _is_by(min(map(_time, signed)), certified.at) else Standing.LATE
-        if self.attempt.is_certified_ahead and operator not in self.able:
-            return Standing.AHEAD
-        return self._without_answer(answer)
+            return (
+                ParticipationOutcome.IN_TIME
+                if _is_no_later_than(min(map(_signed_at, signed)), certified.at)
+                else ParticipationOutcome.LATE
+            )
+        if self.attempt.is_certified_speculatively and operator not in self.speculative_signers:
+            return ParticipationOutcome.AHEAD
+        return self._classify_missing(answer)
 
-    def _without_answer(self, answer: Answer) -> Standing:
+    def _classify_missing(self, answer: Answer) -> ParticipationOutcome:
         """Classify an operator that has no valid response.
 
         Anyone can publish a request, so only other operators' signed responses prove that one was sent. Without a
@@ -355,38 +367,47 @@ class _Judging:
         """
         certified, table = self.attempt.certified, self.attempt.table
         is_listed = certified is not None and certified.signers is not None
-        if not is_listed and LIARS * table.weight_of(self.witnesses)[0] <= table.total_weights[0]:
-            return Standing.UNKNOWN
+        if (
+            not is_listed
+            and BYZANTINE_DIVISOR * table.weight_of(self.responders)[0] <= table.total_weights[0]
+        ):
+            return ParticipationOutcome.UNKNOWN
         if answer.problem is not None:
             # Before the attempt ended, the same refusal instead means that the operator's RPC endpoint lags.
             end = self.attempt.deadline if certified is None else certified.at
-            is_late = answer.problem.code in CAME_TOO_LATE and not _is_by(answer.problem.at or 0.0, end)
-            return Standing.LATE if is_late else Standing.REFUSED
-        return Standing.SILENT if self.witnesses else Standing.ABSENT
+            is_late = answer.problem.code in EXPIRED_REQUEST_CODES and not _is_no_later_than(
+                answer.problem.at or 0.0, end
+            )
+            return ParticipationOutcome.LATE if is_late else ParticipationOutcome.REFUSED
+        return ParticipationOutcome.SILENT if self.responders else ParticipationOutcome.ABSENT
 
-    def _latency(self, standing: Standing, answer: Answer) -> Latency | None:
+    def _latency(self, standing: ParticipationOutcome, answer: Answer) -> Latency | None:
         """Return the time from the request to the signature, or an upper bound if the bus does not show both."""
         attempt, certified = self.attempt, self.attempt.certified
-        if certified is None or attempt.plan.gated or standing not in (Standing.IN_TIME, Standing.LATE):
+        if (
+            certified is None
+            or attempt.plan.gated
+            or standing not in (ParticipationOutcome.IN_TIME, ParticipationOutcome.LATE)
+        ):
             return None
         timeout_ms = (attempt.deadline - attempt.started_at) * SECOND_MS
-        answered_at = min(map(_time, answer.signed), default=None)
+        answered_at = min(map(_signed_at, answer.signed), default=None)
         if self.asked_at is not None and answered_at is not None and answered_at >= self.asked_at:
             # Measure from the attempt's start at the earliest, so that a premature request does not inflate the
             # latency. A response from before the start means that the chain's clock is ahead of the bus's clock.
             is_early = answered_at < attempt.started_at
             asked_at = self.asked_at if is_early else max(self.asked_at, attempt.started_at)
             return Latency(round((answered_at - asked_at) * SECOND_MS), timeout_ms, True)
-        if attempt.plan.ticks or attempt.is_certified_ahead or standing is Standing.LATE:
+        if attempt.plan.ticks or attempt.is_certified_speculatively or standing is ParticipationOutcome.LATE:
             return None
         return Latency((certified.at + 1 - attempt.started_at) * SECOND_MS, timeout_ms, False)
 
 
-def _time(result: SignedResult) -> float:
+def _signed_at(result: SignedResult) -> float:
     assert result.at is not None, "every bus message has a timestamp"
     return result.at
 
 
-def _is_by(at: float, second: ChainTime) -> bool:
+def _is_no_later_than(at: float, second: ChainTime) -> bool:
     """Return True if `at` is no later than the end of the given second. Block timestamps have one-second resolution."""
     return at < second + 1

@@ -5,7 +5,15 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from hourglass.reasons import Reason
-from hourglass.records.answers import NOTHING_KNOWN, Answer, Answers, Problem, SignedResult, Source, joined
+from hourglass.records.answers import (
+    NOTHING_KNOWN,
+    Answer,
+    Answers,
+    Problem,
+    SignedResult,
+    Source,
+    merge_answers,
+)
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, Digest, Round, Tick
@@ -36,7 +44,7 @@ def by_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
     return {snapshot["phase"]: snapshot for snapshot in ordered}
 
 
-def progress(snapshot: Snapshot) -> str:
+def describe_progress(snapshot: Snapshot) -> str:
     """Describe progress that is not on-chain yet, as a phrase that follows "it is". Empty if there is none."""
     # Aggregators of earlier releases do not report these fields.
     if snapshot.get("unmined"):
@@ -47,8 +55,10 @@ def progress(snapshot: Snapshot) -> str:
 
 def answers_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> Answers:
     """Merge all aggregators' responses for the attempt, or for the tick that it represents."""
-    parse = _about_tick if attempt.slot.tick else _about_phase
-    return joined(_without_silence(parse(snapshot, attempt)) for snapshot in snapshots_of(snapshots, attempt))
+    parse = _parse_tick_answers if attempt.slot.tick else _parse_phase_answers
+    return merge_answers(
+        _without_silence(parse(snapshot, attempt)) for snapshot in snapshots_of(snapshots, attempt)
+    )
 
 
 def _without_silence(answers: Answers) -> Answers:
@@ -64,17 +74,17 @@ def _without_silence(answers: Answers) -> Answers:
     )
 
 
-def answers_in(snapshot: Snapshot) -> Answers:
+def parse_answers(snapshot: Snapshot) -> Answers:
     """Parse one aggregator's responses for its current slot: the phase, or the tick named in `snapshot`.
 
     The result includes every table member, even those that have not responded.
     """
-    results = {entry["digest"]: _result_in(entry) for entry in snapshot["digests"]}
+    results = {entry["digest"]: _parse_signed_result(entry) for entry in snapshot["digests"]}
     journey = snapshot.get("journey") or {}
     return Answers(
         {
             Address.parse(entry["operator"]): Answer(
-                raw(entry["observed"]) if entry["observed"] else None,
+                decode_hex(entry["observed"]) if entry["observed"] else None,
                 signed=tuple(results[digest] for digest in entry["signed"]),
                 problem=Problem(entry["reason"], Source.AGGREGATOR, entry.get("detail", ""), entry.get("at"))
                 if entry["reason"]
@@ -92,13 +102,15 @@ def answers_in(snapshot: Snapshot) -> Answers:
     )
 
 
-def _result_in(digest: Mapping[str, Any]) -> SignedResult:
-    return SignedResult(Digest(raw(digest["digest"])), Round(digest["round"]), raw(digest["result"]))
+def _parse_signed_result(digest: Mapping[str, Any]) -> SignedResult:
+    return SignedResult(
+        Digest(decode_hex(digest["digest"])), Round(digest["round"]), decode_hex(digest["result"])
+    )
 
 
-def _about_phase(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
+def _parse_phase_answers(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
     """Parse the responses for a whole phase. While ticks are running, signers of the latest tick count as observers."""
-    answers = answers_in(snapshot)
+    answers = parse_answers(snapshot)
     if not snapshot.get("tick"):
         return answers
     observers = {
@@ -137,22 +149,24 @@ class CountedAnswers:
 
     def share(self, operators: Iterable[Address]) -> float:
         """Return the operators' share of the total stake, from 0 to 1."""
-        return self.part(self.stake(operators))
+        return self.min_share(self.stake(operators))
 
-    def part(self, stake: tuple[int, ...]) -> float:
+    def min_share(self, stake: tuple[int, ...]) -> float:
         """Return the smallest share (0 to 1) across the stake weight types, which is the one that limits the quorum."""
         pairs = zip(stake, self.totals, strict=True)
         return min((weight / total for weight, total in pairs if total), default=0.0)
 
 
-def counted(snapshot: Snapshot) -> CountedAnswers:
+def tally_snapshot(snapshot: Snapshot) -> CountedAnswers:
     """Parse a snapshot into responses and stake weights."""
     weights = {
         Address.parse(entry["operator"]): _integers(entry["weights"]) for entry in snapshot["operators"]
     }
-    answers, decided = answers_in(snapshot), snapshot["decided"]
+    answers, decided = parse_answers(snapshot), snapshot["decided"]
     tally = CountedAnswers(answers, weights, _integers(snapshot["total_weights"]), {}, decided is not None)
-    signers: dict[SignedResult, list[Address]] = {_result_in(entry): [] for entry in snapshot["digests"]}
+    signers: dict[SignedResult, list[Address]] = {
+        _parse_signed_result(entry): [] for entry in snapshot["digests"]
+    }
     for operator, answer in answers.by_operator.items():
         for signed_result in answer.signed:
             signers[signed_result].append(operator)
@@ -198,26 +212,32 @@ def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[Phase
     return [attempt.at_tick(Tick(tick), statuses[tick]) for tick in sorted(statuses) if tick <= last]
 
 
-def _about_tick(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
+def _parse_tick_answers(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
     number = tick.slot.tick
     report = next((entry for entry in snapshot["ticks"]["known"] if entry["tick"] == number), None)
     if report is None:
-        return answers_in(snapshot) if snapshot["tick"] == number else NOTHING_KNOWN
+        return parse_answers(snapshot) if snapshot["tick"] == number else NOTHING_KNOWN
     if report.get("answers") is None:  # The aggregator did not process this tick.
         return NOTHING_KNOWN
-    observers = addresses(report["answers"]["observers"])
+    observers = parse_addresses(report["answers"]["observers"])
     reasons = {Address.parse(operator): code for operator, code in report["answers"]["reasons"].items()}
     signers: dict[SignedResult, list[Address]] = {}
     for entry in report["answers"]["signed"]:
-        signers[_signed(tick, entry["round"], raw(entry["result"]))] = addresses(entry["signers"])
+        signers[_signed_result(tick, entry["round"], decode_hex(entry["result"]))] = parse_addresses(
+            entry["signers"]
+        )
     if not report["missed"]:
         # Aggregators of earlier releases report only the value, not the signed bytes.
         result = report.get("signed")
-        encoded = TickValue(report["stop"], raw(report["value"])).encode() if result is None else raw(result)
-        value = _signed(tick, report["round"], encoded)
+        encoded = (
+            TickValue(report["stop"], decode_hex(report["value"])).encode()
+            if result is None
+            else decode_hex(result)
+        )
+        value = _signed_result(tick, report["round"], encoded)
         # Count operators that signed too late for the certificate as signers too.
         late = [operator for operator, code in reasons.items() if code == Reason.LATE.code]
-        signers[value] = [*signers.get(value, ()), *addresses(report["signers"]), *late]
+        signers[value] = [*signers.get(value, ()), *parse_addresses(report["signers"]), *late]
         reasons = {operator: code for operator, code in reasons.items() if operator not in late}
     details = _refusals(snapshot, number)
     answered = dict.fromkeys(
@@ -247,7 +267,7 @@ def _about_tick(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
     )
 
 
-def _signed(tick: PhaseAttempt, round: int, result: bytes) -> SignedResult:
+def _signed_result(tick: PhaseAttempt, round: int, result: bytes) -> SignedResult:
     return SignedResult(tick.digest(Round(round), result), Round(round), result)
 
 
@@ -269,11 +289,11 @@ def _aggregator_problems(snapshot: Snapshot) -> tuple[Problem, ...]:
     )
 
 
-def addresses(operators: Iterable[str]) -> list[Address]:
+def parse_addresses(operators: Iterable[str]) -> list[Address]:
     """Parse the operator addresses in a status API response."""
     return [Address.parse(operator) for operator in operators]
 
 
-def raw(hexadecimal: str) -> bytes:
+def decode_hex(hexadecimal: str) -> bytes:
     """Decode a hex string from the status API."""
     return bytes.fromhex(hexadecimal.removeprefix("0x"))

@@ -16,10 +16,10 @@ from hourglass.certificate.slots import tick_of
 from hourglass.reasons import reason_by_code
 from hourglass.records.answers import Source
 from hourglass.records.node_logs import LogLine
-from hourglass.records.participation_record import is_ahead, slot_of
-from hourglass.records.read_position import ReadPosition, key_of
-from hourglass.records.result_text import hexadecimal, read
-from hourglass.records.status_answers import Snapshot, answers_in
+from hourglass.records.participation_record import is_speculative, slot_of
+from hourglass.records.read_position import ReadPosition, cursor_key
+from hourglass.records.result_text import decode_for_display, format_hex
+from hourglass.records.status_answers import Snapshot, parse_answers
 from hourglass.workflow.events import (
     LoggedEvent,
     PhaseCompleted,
@@ -30,7 +30,7 @@ from hourglass.workflow.events import (
     WorkflowRegistered,
 )
 from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.speculation import AHEAD_OF_START, round_name
+from hourglass.workflow.speculation import SPECULATIVE_LABEL, round_name
 from messages.types import (
     Attestation,
     Observation,
@@ -42,17 +42,17 @@ from messages.types import (
 )
 from messages.wire import Message
 
-STARTS = PhaseStarted.__name__
-ENDS = frozenset(
+START_EVENT = PhaseStarted.__name__
+END_EVENTS = frozenset(
     event_type.__name__ for event_type in (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped)
 )
 """Names of the events that end an attempt."""
 NOT_COUNTED = "NotCounted"
 """The entry type for a response that an aggregator reports as missing or invalid."""
-IN_COLUMNS = frozenset({"execution_id", "phase_index", "attempt", "workflow_id"})
+COLUMN_FIELDS = frozenset({"execution_id", "phase_index", "attempt", "workflow_id"})
 """Event fields that have their own columns in a timeline entry, and are therefore omitted from its details."""
 
-IS_AHEAD = (("ahead", True),)
+SPECULATIVE_MARKER = (("ahead", True),)
 """The marker in an entry's `data` for a message sent speculatively, before the phase started on-chain."""
 
 AttemptKey = tuple[ExecutionId | None, PhaseIndex | None, int | None]
@@ -80,7 +80,7 @@ class TimelineEntry:
     """The full values as (name, value) pairs. `detail` shows them in human-readable, possibly truncated form."""
 
     @property
-    def about(self) -> AttemptKey:
+    def attempt_key(self) -> AttemptKey:
         """The (execution, phase, attempt) key of the entry."""
         return self.execution_id, self.phase, self.attempt
 
@@ -131,15 +131,17 @@ def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]
     details, data = [], []
     for event_field in fields(event):
         value = getattr(event, event_field.name)
-        if event_field.name in IN_COLUMNS:
+        if event_field.name in COLUMN_FIELDS:
             continue
-        data.append((event_field.name, _whole(event_field.name, value)))
+        data.append((event_field.name, _json_value(event_field.name, value)))
         if isinstance(value, Address):
             account = names.get(str(value), str(value))
         elif value is not False and value != b"":
             is_round = event_field.name == "round"
             details.append(
-                round_name(value) if is_round else f"{event_field.name.replace('_', ' ')} {_plain(value)}"
+                round_name(value)
+                if is_round
+                else f"{event_field.name.replace('_', ' ')} {_display_value(value)}"
             )
     return TimelineEntry(
         float(timestamp),
@@ -156,7 +158,7 @@ def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]
     )
 
 
-def _whole(name: str, value: Any) -> Any:
+def _json_value(name: str, value: Any) -> Any:
     """Convert an event field to JSON. Weights are decimal strings, because they can exceed the precision of JSON
     numbers.
     """
@@ -167,9 +169,9 @@ def _whole(name: str, value: Any) -> Any:
     return str(value)
 
 
-def _plain(value: Any) -> str:
+def _display_value(value: Any) -> str:
     if isinstance(value, bytes):
-        return hexadecimal(value)
+        return format_hex(value)
     return "yes" if value is True else str(value)
 
 
@@ -180,18 +182,18 @@ def entries_of_snapshots(
     entries = []
     for phase in snapshots:
         attempt_key = (execution_id, PhaseIndex(phase["phase"]), phase["attempt"])
-        for operator, answer in answers_in(phase).by_operator.items():
+        for operator, answer in parse_answers(phase).by_operator.items():
             items = [
                 (
                     "Attested",
-                    f"digest {hexadecimal(signed_result.digest)}",
+                    f"digest {format_hex(signed_result.digest)}",
                     ("digest", "0x" + signed_result.digest.hex()),
                 )
                 for signed_result in answer.signed
             ]
             if answer.observed is not None:
                 observed = answer.observed
-                items.insert(0, ("Observed", hexadecimal(observed), ("value", "0x" + observed.hex())))
+                items.insert(0, ("Observed", format_hex(observed), ("value", "0x" + observed.hex())))
             if answer.problem is not None:
                 code, reason = answer.problem.code, answer.problem.reason
                 detail = f": {reason.summary} → {reason.advice}" if reason else ""
@@ -221,8 +223,8 @@ def entry_of_line(line: LogLine) -> TimelineEntry:
 def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> TimelineEntry:
     """Convert a bus message to a timeline entry."""
     slot, tick = slot_of(message), tick_of(message.slot)
-    speculative = is_ahead(message)
-    timing = AHEAD_OF_START if speculative else ""
+    speculative = is_speculative(message)
+    timing = SPECULATIVE_LABEL if speculative else ""
     sender: Address | None = None
     data: tuple[tuple[str, Any], ...] = ()
     match message:
@@ -238,10 +240,13 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
             kind, detail = "TickCertified", f"tick {message.certified.tick}"
         case Observation():
             sender, kind, observed = message.operator, "Observed", message.observation.value
-            detail, data = read(observed, of_tick=bool(tick)).brief, (("value", "0x" + observed.hex()),)
+            detail, data = (
+                decode_for_display(observed, of_tick=bool(tick)).brief,
+                (("value", "0x" + observed.hex()),),
+            )
         case Attestation():
             sender, kind = message.operator, "Attested"
-            detail = read(message.result, of_tick=bool(tick)).brief
+            detail = decode_for_display(message.result, of_tick=bool(tick)).brief
             data = (("result", "0x" + message.result.hex()),)
         case Refusal():
             reason = reason_by_code(message.reason_code)
@@ -261,14 +266,14 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
         kind,
         "" if sender is None else names.get(str(sender), str(sender)),
         ", ".join(part for part in (f"tick {tick}" if tick else "", timing, detail) if part),
-        data=((("tick", tick),) if tick else ()) + (IS_AHEAD if speculative else ()) + data,
+        data=((("tick", tick),) if tick else ()) + (SPECULATIVE_MARKER if speculative else ()) + data,
     )
 
 
 # ── Their order ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def once(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
+def deduplicate(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
     """Drop repeated entries. A failing operator gets the request again every two seconds, and fails the same way."""
     first: dict[TimelineEntry, TimelineEntry] = {}
     for entry in sorted(entries, key=lambda entry: entry.at or 0.0):
@@ -276,29 +281,29 @@ def once(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
     return list(first.values())
 
 
-def merged(
+def merge_timeline(
     events: Sequence[TimelineEntry], answers: Iterable[TimelineEntry], dated: Iterable[TimelineEntry]
 ) -> list[TimelineEntry]:
     """Merge the entries: chain events in chain order, and timestamped entries by time as far as causality allows."""
     timeline: list[TimelineEntry] = []
     queue = sorted(dated, key=lambda entry: entry.at or 0.0, reverse=True)
-    speculative_attempts = {entry.about for entry in queue if entry.data[:1] == IS_AHEAD}
-    unstarted = {entry.about for entry in events if entry.what == STARTS} - speculative_attempts
+    speculative_attempts = {entry.attempt_key for entry in queue if entry.data[:1] == SPECULATIVE_MARKER}
+    unstarted = {entry.attempt_key for entry in events if entry.what == START_EVENT} - speculative_attempts
     undated: dict[AttemptKey, list[TimelineEntry]] = {}
     for entry in answers:
-        undated.setdefault(entry.about, []).append(entry)
+        undated.setdefault(entry.attempt_key, []).append(entry)
     for event in events:
-        while queue and not _is_caused_later(queue[-1], unstarted) and _is_before(queue[-1], event):
+        while queue and not _precedes_attempt_start(queue[-1], unstarted) and _is_before(queue[-1], event):
             timeline.append(queue.pop())
-        if event.what in ENDS:
-            timeline += undated.pop(event.about, ())
-        if event.what == STARTS:
-            unstarted.discard(event.about)
+        if event.what in END_EVENTS:
+            timeline += undated.pop(event.attempt_key, ())
+        if event.what == START_EVENT:
+            unstarted.discard(event.attempt_key)
         timeline.append(event)
     return [*timeline, *reversed(queue), *(entry for rest in undated.values() for entry in rest)]
 
 
-def _is_caused_later(entry: TimelineEntry, unstarted: Container[AttemptKey]) -> bool:
+def _precedes_attempt_start(entry: TimelineEntry, unstarted: Container[AttemptKey]) -> bool:
     """Return True if the entry's attempt has not started. A log line with no attempt number counts as attempt 1."""
     return (entry.execution_id, entry.phase, 1 if entry.attempt is None else entry.attempt) in unstarted
 
@@ -309,11 +314,11 @@ def _is_before(entry: TimelineEntry, event: TimelineEntry) -> bool:
     """
     assert entry.at is not None
     assert event.at is not None
-    same_phase = entry.about[:2] == event.about[:2]
-    return entry.at < event.at + (same_phase and event.what in ENDS)
+    same_phase = entry.attempt_key[:2] == event.attempt_key[:2]
+    return entry.at < event.at + (same_phase and event.what in END_EVENTS)
 
 
-def concerns(
+def matches_filter(
     entry: TimelineEntry,
     executions: frozenset[ExecutionId],
     phase: PhaseIndex | None,
@@ -331,12 +336,12 @@ def concerns(
     )
 
 
-CLOCKS_S = 60.0
+CLOCK_SKEW_S = 60.0
 """Tolerance in seconds for clock skew between nodes and for late delivery of their messages."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Placed:
+class _PositionedEntry:
     """A timeline entry with its block and time. Responses without a timestamp take those of their attempt's end."""
 
     entry: TimelineEntry
@@ -357,40 +362,44 @@ class _Placed:
         execution = None if entry.execution_id is None else bytes(entry.execution_id)
         detail = "" if entry.what == NOT_COUNTED else entry.detail
         location = entry.source.value, execution, entry.phase, entry.attempt
-        return key_of((*location, entry.what, entry.who, entry.reason, detail, entry.data))
+        return cursor_key((*location, entry.what, entry.who, entry.reason, detail, entry.data))
 
 
-def unread(timeline: Sequence[TimelineEntry], position: ReadPosition) -> list[TimelineEntry]:
+def unread_entries(timeline: Sequence[TimelineEntry], position: ReadPosition) -> list[TimelineEntry]:
     """Return the entries that the cursor has not read yet, in timeline order."""
-    placed = _placed(timeline)
+    placed = _position_entries(timeline)
     return [item.entry for item in placed if not item.is_before(position) and item.key not in position.keys]
 
 
-def not_before(timeline: Sequence[TimelineEntry], moment: float) -> list[TimelineEntry]:
+def entries_since(timeline: Sequence[TimelineEntry], moment: float) -> list[TimelineEntry]:
     """Return the entries at or after `moment`, plus all aggregator reports on open attempts."""
-    return [item.entry for item in _placed(timeline) if item.at is None or item.at >= moment]
+    return [item.entry for item in _position_entries(timeline) if item.at is None or item.at >= moment]
 
 
-def all_read(
+def end_position(
     timeline: Sequence[TimelineEntry], head: BlockNumber, depth: int = SETTLED_DEPTH
 ) -> ReadPosition:
     """Return the cursor that marks the timeline as read up to block `head`. `depth` must exceed any reorg."""
     off_chain_times = [
         entry.at for entry in timeline if entry.at is not None and entry.source is not Source.CHAIN
     ]
-    settled = ReadPosition(max(0, head - depth), max(0, int(max(off_chain_times, default=0.0) - CLOCKS_S)))
-    keys = frozenset(item.key for item in _placed(timeline) if not item.is_before(settled))
+    settled = ReadPosition(
+        max(0, head - depth), max(0, int(max(off_chain_times, default=0.0) - CLOCK_SKEW_S))
+    )
+    keys = frozenset(item.key for item in _position_entries(timeline) if not item.is_before(settled))
     return replace(settled, keys=keys)
 
 
-def _placed(timeline: Sequence[TimelineEntry]) -> list[_Placed]:
+def _position_entries(timeline: Sequence[TimelineEntry]) -> list[_PositionedEntry]:
     ends = {
-        candidate.about: candidate
+        candidate.attempt_key: candidate
         for candidate in timeline
-        if candidate.what in ENDS and candidate.block is not None
+        if candidate.what in END_EVENTS and candidate.block is not None
     }
     placed = []
     for entry in timeline:
-        at = ends.get(entry.about) if entry.source is Source.AGGREGATOR else entry
-        placed.append(_Placed(entry, None if at is None else at.block, None if at is None else at.at))
+        at = ends.get(entry.attempt_key) if entry.source is Source.AGGREGATOR else entry
+        placed.append(
+            _PositionedEntry(entry, None if at is None else at.block, None if at is None else at.at)
+        )
     return placed

@@ -4,19 +4,19 @@ import asyncio
 from collections.abc import Iterable, Sequence
 
 from hourglass.errors import BusError
-from hourglass.monitoring.status_client import ask_phases
-from hourglass.records.bus import about_execution
+from hourglass.monitoring.status_client import fetch_phases
+from hourglass.records.bus import read_execution_messages
 from hourglass.records.event_log import EventLog
 from hourglass.records.sources import Sources
 from hourglass.records.timeline import (
     NOT_COUNTED,
     TimelineEntry,
+    deduplicate,
     entries_of_snapshots,
     entry_of_event,
     entry_of_line,
     entry_of_message,
-    merged,
-    once,
+    merge_timeline,
 )
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -35,36 +35,40 @@ async def read_timeline(
         for logged_event in log.for_executions(executions).events
     ]
     bus_entries = (
-        [entry for execution_id in executions for entry in await _on_bus(sources, execution_id)]
+        [entry for execution_id in executions for entry in await _read_bus_entries(sources, execution_id)]
         if with_bus
         else []
     )
-    refused = {(bus_entry.about, bus_entry.who) for bus_entry in bus_entries if bus_entry.what == "Refused"}
+    refused = {
+        (bus_entry.attempt_key, bus_entry.who) for bus_entry in bus_entries if bus_entry.what == "Refused"
+    }
     answers = [
         report
-        for report in await _remembered(sources, executions)
-        if not bus_entries or (report.what == NOT_COUNTED and (report.about, report.who) not in refused)
+        for report in await _read_aggregator_entries(sources, executions)
+        if not bus_entries or (report.what == NOT_COUNTED and (report.attempt_key, report.who) not in refused)
     ]
     logged = [entry_of_line(line) for line in sources.logs if line.execution_id is not None]
-    return merged(events, answers, once([*bus_entries, *logged]))
+    return merge_timeline(events, answers, deduplicate([*bus_entries, *logged]))
 
 
-async def _on_bus(sources: Sources, execution_id: ExecutionId) -> list[TimelineEntry]:
+async def _read_bus_entries(sources: Sources, execution_id: ExecutionId) -> list[TimelineEntry]:
     if sources.bus is None:
         return []
     try:
-        messages = about_execution(sources.bus, execution_id)
+        messages = read_execution_messages(sources.bus, execution_id)
         return [entry_of_message(message, at, sources.names) async for message, at in messages]
     except BusError:
         return []
 
 
-async def _remembered(sources: Sources, executions: Iterable[ExecutionId]) -> list[TimelineEntry]:
+async def _read_aggregator_entries(
+    sources: Sources, executions: Iterable[ExecutionId]
+) -> list[TimelineEntry]:
     """Fetch the operators' responses from all aggregators, without duplicates."""
     entries: dict[TimelineEntry, None] = {}
     urls = sources.aggregators
     for execution_id in executions:
-        queries = [asyncio.to_thread(ask_phases, url, execution_id, sources.token) for url in urls]
+        queries = [asyncio.to_thread(fetch_phases, url, execution_id, sources.token) for url in urls]
         answers = dict(zip(urls, await asyncio.gather(*queries), strict=True))
         # Stop querying an unreachable aggregator, because there may be thousands of executions.
         urls = [url for url, phases in answers.items() if phases is not None]

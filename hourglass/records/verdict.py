@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.stake_tally import missing_stake
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.answers import (
-    CAME_TOO_LATE,
-    OF_THE_BUS,
+    BUS_FAILURE_CODES,
+    EXPIRED_REQUEST_CODES,
     Answer,
     Answers,
     Problem,
@@ -21,15 +21,15 @@ from hourglass.records.answers import (
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
 
-ENDPOINT_IS_BEHIND = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
+ENDPOINT_LAG_CODES = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
 """Refusal codes that mean the operator's RPC endpoint does not show the execution or task yet."""
-SIGNED_TOO_MUCH = frozenset({Reason.CONFLICTING.code, Reason.FLOODING.code})
+EXCESS_SIGNATURE_CODES = frozenset({Reason.CONFLICTING.code, Reason.FLOODING.code})
 """Problem codes for operators that signed too much, but whose signature still counts."""
-ABOUT_SIGNATURE = SIGNED_TOO_MUCH | {Reason.OUTVOTED.code, Reason.INVALID_SIGNATURE.code}
+SIGNATURE_PROBLEM_CODES = EXCESS_SIGNATURE_CODES | {Reason.OUTVOTED.code, Reason.INVALID_SIGNATURE.code}
 """Problem codes that describe a signature. Any other problem was reported before the operator signed."""
-HARMLESS = frozenset(
+NON_BLOCKING_CODES = frozenset(
     reason.code
     for reason in (
         Reason.ALREADY_DECIDED,
@@ -43,14 +43,14 @@ HARMLESS = frozenset(
 )
 """Problem codes from aggregators that do not block progress, and so are never reported as a cause."""
 
-AGAIN = "and execute the workflow again if its result is still wanted."
-AFTERWARDS = {
+RERUN_ADVICE = "and execute the workflow again if its result is still wanted."
+ADVICE_AFTER_END = {
     Reason.CONDITION_UNMET: "Give the phase a longer timeout if its condition may hold later.",
     Reason.EVENT_UNSEEN: "Replace the chain endpoints of operators that do not see the event.",
-    Reason.TABLE_DISABLED: f"Wait for the next operator table, {AGAIN}",
-    Reason.PAUSED: f"Ask the contract's admin to unpause it, {AGAIN}",
-    Reason.FEE_TOO_LOW: f"Raise `chain.max_fee_gwei`, {AGAIN}",
-    Reason.SPEND_CAPPED: f"Raise the node's budget, {AGAIN}",
+    Reason.TABLE_DISABLED: f"Wait for the next operator table, {RERUN_ADVICE}",
+    Reason.PAUSED: f"Ask the contract's admin to unpause it, {RERUN_ADVICE}",
+    Reason.FEE_TOO_LOW: f"Raise `chain.max_fee_gwei`, {RERUN_ADVICE}",
+    Reason.SPEND_CAPPED: f"Raise the node's budget, {RERUN_ADVICE}",
 }
 """Advice for attempts that have already ended, replacing a reason's default advice to wait."""
 
@@ -92,7 +92,7 @@ class Verdict:
         """The recommended next step, or an empty string if there is no cause."""
         if self.cause is None:
             return ""
-        return (not self.attempt.is_open and AFTERWARDS.get(self.cause)) or self.cause.advice
+        return (not self.attempt.is_open and ADVICE_AFTER_END.get(self.cause)) or self.cause.advice
 
     @property
     def is_aggregators_fault(self) -> bool:
@@ -123,19 +123,21 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
         }
         counted_operators = signers[leading] - forgers
     signed = attempt.members(counted_operators)
-    asked_late = _asked_too_late(attempt, answers)
+    asked_late = _late_request_problem(attempt, answers)
     # If the trigger was not activated or no request was sent before the deadline, silence does not count as a miss.
     misses = (
         ()
         if attempt.waiting or asked_late is not None
-        else _misses(attempt, answers, leading, counted_operators)
+        else _find_misses(attempt, answers, leading, counted_operators)
     )
-    reported = tuple(problem for problem in answers.aggregator_problems if problem.code not in HARMLESS)
+    reported = tuple(
+        problem for problem in answers.aggregator_problems if problem.code not in NON_BLOCKING_CODES
+    )
     if asked_late is None:
-        code = _cause(attempt, answers, leading, signed, misses, reported)
+        code = _determine_cause(attempt, answers, leading, signed, misses, reported)
     else:
         code, reported = asked_late.code, (*reported, asked_late)
-    column = _column(attempt, signed)
+    column = _limiting_weight_type(attempt, signed)
     total, stake = attempt.table.total_weights[column], attempt.stake(signed, column)
     return Verdict(
         attempt,
@@ -153,7 +155,7 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
     )
 
 
-def _asked_too_late(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
+def _late_request_problem(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
     """Return a NOT_ASKED problem if the first request came after the deadline. It overrides all other causes."""
     asked_at = answers.asked_at
     if asked_at is None or attempt.status is PhaseStatus.COMPLETED or attempt.is_condition_unmet:
@@ -165,7 +167,7 @@ def _asked_too_late(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
     return Problem(Reason.NOT_ASKED.code, Source.AGGREGATOR, detail, asked_at)
 
 
-def _misses(
+def _find_misses(
     attempt: PhaseAttempt,
     answers: Answers,
     leading: SignedResult | None,
@@ -175,7 +177,7 @@ def _misses(
     found = [
         Miss(operator, problem)
         for operator in members
-        if (problem := _problem(attempt, answers, leading, operator, operator in counted_operators))
+        if (problem := _operator_problem(attempt, answers, leading, operator, operator in counted_operators))
         is not None
     ]
     # Anyone can respond. For non-members, report only that they are not in the table.
@@ -187,7 +189,7 @@ def _misses(
     return tuple(sorted(found, key=lambda miss: -attempt.stake([miss.operator])))
 
 
-def _problem(
+def _operator_problem(
     attempt: PhaseAttempt,
     answers: Answers,
     leading: SignedResult | None,
@@ -201,25 +203,25 @@ def _problem(
         results = tuple(sorted(result.result for result in signed))
         return Problem(Reason.CONFLICTING.code, Source.SIGNATURE, results=results)
     if has_counted or (reported is not None and reported.code == Reason.CONFLICTING.code):
-        return reported if reported is not None and reported.code in SIGNED_TOO_MUCH else None
-    if attempt.status is PhaseStatus.COMPLETED and _has_said_the_same(signed, leading):
+        return reported if reported is not None and reported.code in EXCESS_SIGNATURE_CODES else None
+    if attempt.status is PhaseStatus.COMPLETED and _signed_same_result_in_other_mode(signed, leading):
         return None
     other = signed[0] if signed else None
     is_rival = other is not None and leading is not None and other.round == leading.round
-    if other is not None and is_rival and (reported is None or reported.code not in ABOUT_SIGNATURE):
+    if other is not None and is_rival and (reported is None or reported.code not in SIGNATURE_PROBLEM_CODES):
         return Problem(Reason.DISAGREED.code, Source.SIGNATURE, results=(other.result,))
     if reported is None:
         if other is not None:
             detail = f"It signed only in {round_name(other.round)}."
             return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
         return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
-    if reported.code in ENDPOINT_IS_BEHIND:
+    if reported.code in ENDPOINT_LAG_CODES:
         return replace(reported, code=Reason.ENDPOINT_LAGS.code)
     if attempt.slot.tick and reported.code == Reason.TICK_MISSED.code:
         return replace(
             reported, code=Reason.NO_ANSWER.code, detail="it received the request after the tick had ended"
         )
-    was_over = reported.code in CAME_TOO_LATE and (reported.at or 0.0) >= attempt.ended_at
+    was_over = reported.code in EXPIRED_REQUEST_CODES and (reported.at or 0.0) >= attempt.ended_at
     if was_over and answer.observed is None:
         return replace(
             reported, code=Reason.NO_ANSWER.code, detail="it received the request after the phase had ended"
@@ -229,18 +231,18 @@ def _problem(
     return reported
 
 
-def _has_said_the_same(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
+def _signed_same_result_in_other_mode(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
     """Return True if the operator signed the leading result in the other mode: speculatively instead of normally, or
     vice versa.
     """
     return leading is not None and any(
         result.result == leading.result
-        and (result.round >= FIRST_ROUND_AHEAD) != (leading.round >= FIRST_ROUND_AHEAD)
+        and (result.round >= FIRST_SPECULATIVE_ROUND) != (leading.round >= FIRST_SPECULATIVE_ROUND)
         for result in signed
     )
 
 
-def _cause(
+def _determine_cause(
     attempt: PhaseAttempt,
     answers: Answers,
     leading: SignedResult | None,
@@ -258,7 +260,7 @@ def _cause(
         needs_bus = leading is None and not attempt.plan.ticks
         # Once a quorum has signed, bus problems no longer matter.
         submission_problems = [
-            problem.code for problem in reported if needs_bus or problem.code not in OF_THE_BUS
+            problem.code for problem in reported if needs_bus or problem.code not in BUS_FAILURE_CODES
         ]
         if submission_problems:
             return submission_problems[-1]
@@ -271,7 +273,7 @@ def _cause(
     aggregator_codes = [
         problem.code
         for problem in reported
-        if not signed or (problem.at is None and problem.code in OF_THE_BUS)
+        if not signed or (problem.at is None and problem.code in BUS_FAILURE_CODES)
     ]
     if aggregator_codes:
         # An operator's own log may report the same problem, for example if the bus is down for everyone.
@@ -287,7 +289,7 @@ def _cause(
     return stake.most_common(1)[0][0] if stake else ""
 
 
-def _column(attempt: PhaseAttempt, signed: Sequence[Address]) -> int:
+def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> int:
     """Return the stake weight type that is relatively furthest from the threshold, or the first if none falls short."""
     weights, totals = attempt.table.weight_of(signed), attempt.table.total_weights
 
@@ -309,7 +311,7 @@ def with_ticks(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
         is_cut_short = verdict.leading is None and ticks and ticks[-1].attempt.status is PhaseStatus.TIMED_OUT
         return replace(ticks[-1] if is_cut_short else verdict, attempt=attempt, ticks=tuple(ticks))
     combined = replace(verdict, ticks=tuple(ticks))
-    is_being_signed = verdict.leading is not None or attempt.as_of >= schedule.over_at
+    is_being_signed = verdict.leading is not None or attempt.as_of >= schedule.last_window_end
     if not ticks or (attempt.is_open and is_being_signed):
         return combined
     if attempt.is_open:

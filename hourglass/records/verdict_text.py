@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.answers import Problem, Source
-from hourglass.records.result_text import LATEST, SERIES, read
+from hourglass.records.result_text import LATEST, SERIES, decode_for_display
 from hourglass.records.verdict import Miss, Verdict
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
@@ -19,10 +19,10 @@ MAX_NAMES = 3
 MAX_DETAIL = 60
 """Maximum length of a detail in the summary sentence. Longer details appear only in the detail rows."""
 MAX_TICK_SENTENCES = 3
-SPANS = ((2 * 86_400, 86_400, "days"), (2 * 3_600, 3_600, "h"), (120, 60, "min"), (0, 1, "s"))
+DURATION_UNITS = ((2 * 86_400, 86_400, "days"), (2 * 3_600, 3_600, "h"), (120, 60, "min"), (0, 1, "s"))
 """Units for durations, as (minimum duration in seconds, seconds per unit, unit name)."""
 
-DONE: Mapping[str, tuple[str, str]] = {
+ENDED_PHRASES: Mapping[str, tuple[str, str]] = {
     Reason.NO_ANSWER.code: ("never answered", "never answered"),
     Reason.NOT_RECEIVED.code: ("never received it", "never received it"),
     Reason.STILL_WORKING.code: ("was still working on it", "were still working on it"),
@@ -39,13 +39,13 @@ DONE: Mapping[str, tuple[str, str]] = {
     ),
 }
 """The (singular, plural) verb phrases for reason codes whose summary does not describe what the operator did."""
-SO_FAR: Mapping[str, tuple[str, str]] = {
+OPEN_PHRASES: Mapping[str, tuple[str, str]] = {
     Reason.NO_ANSWER.code: ("has not answered yet", "have not answered yet"),
     Reason.NOT_RECEIVED.code: ("has not received it", "have not received it"),
     Reason.STILL_WORKING.code: ("is still working on it", "are still working on it"),
 }
 """The (singular, plural) verb phrases used while the attempt is still open."""
-SOURCES = {Source.CHAIN: "contract", Source.LOG: "own log"}
+SOURCE_LABELS = {Source.CHAIN: "contract", Source.LOG: "own log"}
 """Display names of the sources in detail rows. Other sources use their enum value."""
 
 
@@ -57,9 +57,9 @@ class VerdictText:
     names: Mapping[str, str]
     """Operators' names by address."""
 
-    def whole(self) -> str:
+    def full_text(self) -> str:
         """Return the full explanation: the summary sentence, plus sentences about ticks for a CONTINUOUS phase."""
-        return " ".join([self.sentence(), *self._about_ticks()])
+        return " ".join([self.sentence(), *self._describe_ticks()])
 
     def sentence(self) -> str:
         """Return the summary sentence, which states what happened and why."""
@@ -81,7 +81,7 @@ class VerdictText:
 
     def _predicate(self) -> str:
         verdict, attempt = self.verdict, self.verdict.attempt
-        left = f"{span(attempt.deadline - attempt.as_of)} left"
+        left = f"{format_duration(attempt.deadline - attempt.as_of)} left"
         is_skipped = attempt.status is PhaseStatus.SKIPPED
         if attempt.is_condition_unmet:
             if attempt.is_open:
@@ -89,39 +89,37 @@ class VerdictText:
                     f"waits for a trigger source to show that its condition holds, with {left}; operators do not "
                     "sign until then"
                 )
-            within = span(attempt.deadline - attempt.started_at)
+            within = format_duration(attempt.deadline - attempt.started_at)
             end = "was skipped" if is_skipped else "timed out"
             return f"{end}: its condition was not shown to hold within {within}"
         if attempt.status is PhaseStatus.COMPLETED:
             if not verdict.signed:
                 return "completed; no available source knows which operators signed it"
-            return f"completed with {self._share()} of the stake, of {self._needed()} needed{self._because()}"
+            return f"completed with {self._share()} of the stake, of {self._needed()} needed{self._reason_clause()}"
         if attempt.schedule is not None and attempt.is_open and verdict.leading is None:
-            return f"is open and running tick by tick, with {left}{self._because()}"
+            return f"is open and running tick by tick, with {left}{self._reason_clause()}"
         over = "was skipped, although its condition holds," if is_skipped else "timed out"
         if verdict.cause is Reason.FORGOTTEN:
             state = "is open" if attempt.is_open else over
             return (
                 f"{state}; the cause is unknown, because no available source knows which operators "
-                f"signed{self._because()}"
+                f"signed{self._reason_clause()}"
             )
         if attempt.has_quorum(verdict.signed):
             did = "observed" if verdict.leading is None else "signed"
             state = f"is open, with {left}" if attempt.is_open else over
-            return f"{state}, although {self._share()} of the stake {did}{self._because_of_aggregators()}"
+            return f"{state}, although {self._share()} of the stake {did}{self._aggregator_reason_clause()}"
         if attempt.is_open:
-            return (
-                f"is open, at {self._share()} of the {self._needed()} it needs, with {left}{self._because()}"
-            )
-        return f"{over} at {self._share()} of the {self._needed()} it needed{self._because()}"
+            return f"is open, at {self._share()} of the {self._needed()} it needs, with {left}{self._reason_clause()}"
+        return f"{over} at {self._share()} of the {self._needed()} it needed{self._reason_clause()}"
 
     def _share(self) -> str:
         return percent(self.verdict.stake_signed, self.verdict.stake_total)
 
     def _needed(self) -> str:
-        return f"{self.verdict.attempt.threshold * 100 / FULL:.2f} %"
+        return f"{self.verdict.attempt.threshold * 100 / FULL_BASIS_POINTS:.2f} %"
 
-    def _because_of_aggregators(self) -> str:
+    def _aggregator_reason_clause(self) -> str:
         verdict = self.verdict
         if verdict.cause is None:
             if verdict.answers.from_aggregator:
@@ -131,20 +129,20 @@ class VerdictText:
         latest = reversed(verdict.aggregator_problems)
         problem = next((reported for reported in latest if reported.code == verdict.code), None)
         enough = ", which is enough" if verdict.attempt.has_quorum(verdict.signed) else ""
-        return f"{enough}: {summary(verdict.code)}{self._in_brackets(problem)}"
+        return f"{enough}: {inline_summary(verdict.code)}{self._format_detail(problem)}"
 
-    def _because(self) -> str:
+    def _reason_clause(self) -> str:
         """Describe the missing stake grouped by reason, or the aggregator problem that prevented the request."""
         groups = self.verdict.misses_by_code
         if self.verdict.code not in groups and self.verdict.is_aggregators_fault:
-            return self._because_of_aggregators()
-        clauses = [self._group(group) for group in list(groups.values())[:MAX_REASONS]]
+            return self._aggregator_reason_clause()
+        clauses = [self._describe_group(group) for group in list(groups.values())[:MAX_REASONS]]
         rest = [miss.operator for group in list(groups.values())[MAX_REASONS:] for miss in group]
         if rest:
             clauses.append(f"{len(rest)} more ({self._stake(rest)}) for other reasons")
         return f": {', '.join(clauses)}" if clauses else ""
 
-    def _group(self, group: Sequence[Miss]) -> str:
+    def _describe_group(self, group: Sequence[Miss]) -> str:
         """Describe a group of operators that have the same problem."""
         operators, problem = [miss.operator for miss in group], group[0].problem
         labels = [self.name(operator) for operator in operators[:MAX_NAMES]]
@@ -152,26 +150,30 @@ class VerdictText:
             labels.append(f"{len(operators) - MAX_NAMES} more")
         label_list = labels[0] if len(labels) == 1 else f"{', '.join(labels[:-1])} and {labels[-1]}"
         subject = f"{label_list} ({self._stake(operators)})"
-        phrases = {**DONE, **SO_FAR} if self.verdict.attempt.is_open else DONE
+        phrases = {**ENDED_PHRASES, **OPEN_PHRASES} if self.verdict.attempt.is_open else ENDED_PHRASES
         verb_phrase = phrases.get(problem.code, ("did not sign", "did not sign"))[len(group) > 1]
         if problem.results and problem.code != Reason.CONFLICTING.code:
             values = self._values([result for miss in group for result in miss.problem.results])
             leading = self.verdict.leading
             others = self._value(b"" if leading is None else leading.result)
             return f"{subject} {verb_phrase} ({values}, the others {others})"
-        reason_suffix = "" if problem.code in DONE else f": {summary(problem.code)}"
+        reason_suffix = "" if problem.code in ENDED_PHRASES else f": {inline_summary(problem.code)}"
         return (
-            f"{subject} {verb_phrase}{reason_suffix}{self._in_brackets(problem) if len(group) == 1 else ''}"
+            f"{subject} {verb_phrase}{reason_suffix}{self._format_detail(problem) if len(group) == 1 else ''}"
         )
 
     def _stake(self, operators: Sequence[Address]) -> str:
         return percent(self.verdict.attempt.stake(operators, self.verdict.column), self.verdict.stake_total)
 
-    def _in_brackets(self, problem: Problem | None) -> str:
+    def _format_detail(self, problem: Problem | None) -> str:
         if problem is None:
             return ""
         detail = self._values(problem.results) if problem.results else problem.detail.rstrip(".")
-        parts = [part for part in (detail if len(detail) <= MAX_DETAIL else "", clock(problem.at)) if part]
+        parts = [
+            part
+            for part in (detail if len(detail) <= MAX_DETAIL else "", format_time_of_day(problem.at))
+            if part
+        ]
         return f" ({', '.join(parts)})" if parts else ""
 
     def _values(self, results: Sequence[bytes]) -> str:
@@ -184,13 +186,13 @@ class VerdictText:
         attempt = self.verdict.attempt
         # If the deadline passed during a tick, the attempt's verdict contains the values signed for that tick.
         is_of_tick = bool(attempt.slot.tick) or (
-            attempt.plan.ticks and read(result).form not in (SERIES, LATEST)
+            attempt.plan.ticks and decode_for_display(result).form not in (SERIES, LATEST)
         )
-        return read(result, of_tick=is_of_tick).brief
+        return decode_for_display(result, of_tick=is_of_tick).brief
 
     # ── Ticks ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def _about_ticks(self) -> list[str]:
+    def _describe_ticks(self) -> list[str]:
         """Describe how many ticks reached quorum and what went wrong. Ticks with the same problem share a sentence."""
         ticks = self.verdict.ticks
         ended = [tick for tick in ticks if not tick.attempt.is_open]
@@ -209,16 +211,18 @@ class VerdictText:
         for group in groups[:MAX_TICK_SENTENCES]:
             sentences.append(VerdictText(group[-1], self.names).sentence())
             if len(group) > 1:
-                sentences.append(f"The same is true of {ticks_named(group[:-1])}.")
+                sentences.append(f"The same is true of {format_tick_numbers(group[:-1])}.")
         rest = [tick for group in groups[MAX_TICK_SENTENCES:] for tick in group]
-        return [*sentences, f"Something else was wrong with {ticks_named(rest)}."] if rest else sentences
+        return (
+            [*sentences, f"Something else was wrong with {format_tick_numbers(rest)}."] if rest else sentences
+        )
 
     # ── Proofs ────────────────────────────────────────────────────────────────────────────────────────
 
-    def proofs(self) -> list[dict[str, str]]:
+    def detail_rows(self) -> list[dict[str, str]]:
         """Return the detail rows, each with its source and time: operators first, then aggregators, then ticks."""
         verdict = self.verdict
-        proofs = [self.proof(operator_miss) for operator_miss in verdict.misses]
+        proofs = [self.detail_row(operator_miss) for operator_miss in verdict.misses]
         for problem in verdict.aggregator_problems:
             reporter = "the contract" if problem.source is Source.CHAIN else "an aggregator"
             proofs.append({"who": reporter, "stake": ""} | self._row(problem))
@@ -229,24 +233,29 @@ class VerdictText:
             for miss in tick.misses:
                 missed.setdefault((miss.operator, miss.problem.code), []).append((tick, miss))
         return [row | {"ticks": ""} for row in proofs] + [
-            VerdictText(group[-1][0], self.names).proof(group[-1][1])
-            | {"ticks": ticks_named([tick for tick, _ in group])}
+            VerdictText(group[-1][0], self.names).detail_row(group[-1][1])
+            | {"ticks": format_tick_numbers([tick for tick, _ in group])}
             for group in missed.values()
         ]
 
-    def proof(self, miss: Miss) -> dict[str, str]:
+    def detail_row(self, miss: Miss) -> dict[str, str]:
         """Return the detail row for one operator."""
         return {"who": self.name(miss.operator), "stake": self._stake([miss.operator])} | self._row(
             miss.problem
         )
 
     def _row(self, problem: Problem) -> dict[str, str]:
-        source = SOURCES.get(problem.source, problem.source.value)
+        source = SOURCE_LABELS.get(problem.source, problem.source.value)
         detail = f"it signed {self._values(problem.results)}" if problem.results else problem.detail
-        return {"reason": problem.code, "says": source, "at": clock(problem.at), "detail": detail}
+        return {
+            "reason": problem.code,
+            "says": source,
+            "at": format_time_of_day(problem.at),
+            "detail": detail,
+        }
 
 
-def ticks_named(ticks: Sequence[Verdict]) -> str:
+def format_tick_numbers(ticks: Sequence[Verdict]) -> str:
     """Format tick numbers in order, collapsing consecutive numbers into ranges."""
     spans: list[list[int]] = []
     for number in sorted(tick.attempt.slot.tick for tick in ticks):
@@ -258,7 +267,7 @@ def ticks_named(ticks: Sequence[Verdict]) -> str:
     return f"tick{'s' if len(ticks) > 1 else ''} {', '.join(shown)}"
 
 
-def summary(code: str) -> str:
+def inline_summary(code: str) -> str:
     """Return a reason's summary in a form that fits the middle of a sentence."""
     reason = reason_by_code(code)
     if reason is None:
@@ -272,13 +281,13 @@ def percent(part: int, whole: int) -> str:
     return f"{part * 100 / whole:.1f} %" if whole else "none"
 
 
-def clock(at: float | None) -> str:
+def format_time_of_day(at: float | None) -> str:
     """Format a Unix time as HH:MM:SS in UTC, or return an empty string for None."""
     return "" if at is None else datetime.fromtimestamp(at, UTC).strftime("%H:%M:%S")
 
 
-def span(seconds: int) -> str:
+def format_duration(seconds: int) -> str:
     """Format a duration in the most suitable unit."""
     left = max(0, seconds)
-    size, unit = next((size, unit) for minimum, size, unit in SPANS if left >= minimum)
+    size, unit = next((size, unit) for minimum, size, unit in DURATION_UNITS if left >= minimum)
     return f"{round(left / size, 1):g} {unit}"

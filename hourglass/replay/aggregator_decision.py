@@ -12,26 +12,26 @@ from dataclasses import dataclass, field
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     Effect,
     Event,
     ObservationReceived,
-    Opened,
     PublishRequest,
     RefusalReceived,
+    SessionOpened,
     Submit,
+    TimerFired,
     WakeAfter,
-    Woken,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import BadSignatures, Entropy, certify_or_blame
 from hourglass.certificate.slots import Slot
 from hourglass.replay.attempts import RecordedAttempt
-from hourglass.workflow.aggregator_order import round_patience_s
+from hourglass.workflow.aggregator_order import round_timeout_s
 from hourglass.workflow.identifiers import ChainTime, Round, StakeWeight
 from hourglass.workflow.series import tick_schedule_of
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
@@ -39,13 +39,13 @@ from messages.wire import Message
 
 SECOND_MS = 1_000
 NEVER = float("inf")
-Answer = Observation | Attestation
+AgentResponse = Observation | Attestation
 MAX_WAKES = 64
 """Maximum number of consecutive timer wake-ups. Without new responses, further wake-ups change nothing."""
 
 
 @dataclass(frozen=True, slots=True)
-class Decided:
+class ReplayedDecision:
     """The result that the replayed session submitted."""
 
     round: Round
@@ -56,7 +56,7 @@ class Decided:
     """Seconds from the attempt's first message to the decision."""
 
 
-def decide(attempt: RecordedAttempt, backend: Backend, entropy: Entropy) -> Decided | None:
+def replay_decision(attempt: RecordedAttempt, backend: Backend, entropy: Entropy) -> ReplayedDecision | None:
     """Return the result that an aggregator would submit given the recorded responses, or None without a quorum."""
     replay = _SessionReplay(attempt, PhaseSession(attempt.terms), backend, entropy)
     replay.run()
@@ -69,10 +69,10 @@ class _SessionReplay:
     session: PhaseSession
     backend: Backend
     entropy: Entropy
-    decided: Decided | None = None
-    _answers: dict[Answer, None] = field(default_factory=dict)
+    decided: ReplayedDecision | None = None
+    _responses: dict[AgentResponse, None] = field(default_factory=dict)
     """The distinct responses delivered so far, which agents would resend from their journals."""
-    _began: float = 0.0
+    _started_at: float = 0.0
     _wake_at: float = NEVER
 
     def run(self) -> None:
@@ -80,37 +80,42 @@ class _SessionReplay:
         messages = self.attempt.messages
         if not messages:
             return
-        now = self._began = messages[0].at_ms / SECOND_MS
-        self._receive(ClockMoved(self.attempt.terms.started_at), now)
-        self._receive(Opened(), now)
+        now = self._started_at = messages[0].at_ms / SECOND_MS
+        self._receive(ChainTimeAdvanced(self.attempt.terms.started_at), now)
+        self._receive(SessionOpened(), now)
         for recorded in messages:
-            self._sleep(now, recorded.at_ms / SECOND_MS)
+            self._run_timers(now, recorded.at_ms / SECOND_MS)
             now = recorded.at_ms / SECOND_MS
             self._deliver(recorded.message, now)
             if self.decided is not None:
                 return
-        self._receive(ClockMoved(self._while_open(self.attempt.ended_at)), now)
-        self._sleep(now, NEVER)
+        self._receive(ChainTimeAdvanced(self._clamp_to_deadline(self.attempt.ended_at)), now)
+        self._run_timers(now, NEVER)
 
-    def _sleep(self, now: float, until: float) -> None:
+    def _run_timers(self, now: float, until: float) -> None:
         """Fire the session's timers up to the time `until`, stopping early if the session decides."""
         for _ in range(MAX_WAKES):
             if self._wake_at == NEVER or self._wake_at > until or self.decided is not None:
                 return
             now, self._wake_at = max(now, self._wake_at), NEVER
-            self._receive(Woken(), now)
+            self._receive(TimerFired(), now)
 
     def _deliver(self, message: Message, now: float) -> None:
         match message:
             case Observation() | Attestation():
-                self._answers[message] = None
-                self._receive(_event_of(message), now)
+                self._responses[message] = None
+                self._receive(_to_session_event(message), now)
             case Refusal():
                 self._receive(RefusalReceived(message), now)
             case _:
-                self._receive(ClockMoved(self._while_open(_chain_time(message, self.attempt.terms))), now)
+                self._receive(
+                    ChainTimeAdvanced(
+                        self._clamp_to_deadline(_earliest_chain_time(message, self.attempt.terms))
+                    ),
+                    now,
+                )
 
-    def _while_open(self, at: ChainTime | None) -> ChainTime:
+    def _clamp_to_deadline(self, at: ChainTime | None) -> ChainTime:
         """Clamp a chain time to the attempt's deadline. None maps to the deadline."""
         deadline = self.attempt.terms.started.deadline
         return deadline if at is None else min(at, deadline)
@@ -125,7 +130,11 @@ class _SessionReplay:
         """Perform an effect as `aggregator.session_driver` would, but without sending messages or transactions."""
         match effect:
             case PublishRequest(PhaseRequest() as request):
-                return tuple(_event_of(response) for response in self._answers if _answers(response, request))
+                return tuple(
+                    _to_session_event(response)
+                    for response in self._responses
+                    if _is_response_to(response, request)
+                )
             case Certify():
                 return (self._certify(effect),)
             case Submit(round, result):
@@ -143,16 +152,16 @@ class _SessionReplay:
         )
         if isinstance(certified, BadSignatures):
             return BadSigners(effect.slot, effect.digest, certified.operators)
-        return CertificateHolds(effect.slot, effect.digest, certified, tuple(effect.signatures))
+        return CertificateVerified(effect.slot, effect.digest, certified, tuple(effect.signatures))
 
     def _submit(self, round: Round, result: bytes, now: float) -> None:
         decision = self.session.decision
         assert decision is not None, "a session submits its decision"
         stake = self.attempt.terms.table.weight_of(decision.signers)[0]
-        self.decided = Decided(round, result, stake, now - self._began)
+        self.decided = ReplayedDecision(round, result, stake, now - self._started_at)
 
 
-def _event_of(response: Answer) -> Event:
+def _to_session_event(response: AgentResponse) -> Event:
     match response:
         case Observation():
             return ObservationReceived(response)
@@ -160,18 +169,18 @@ def _event_of(response: Answer) -> Event:
             return AttestationReceived(response)
 
 
-def _answers(response: Answer, request: PhaseRequest) -> bool:
+def _is_response_to(response: AgentResponse, request: PhaseRequest) -> bool:
     """Return True if an agent would resend this response when it receives the request."""
     slot = response.slot.observation_slot if isinstance(response, Attestation) else response.slot
     is_requested = not request.wanted or response.operator in request.wanted
     return is_requested and slot == request.slot
 
 
-def _chain_time(message: Message, terms: AttemptTerms) -> ChainTime:
+def _earliest_chain_time(message: Message, terms: AttemptContext) -> ChainTime:
     """Return the earliest chain time at which an honest aggregator would send this message."""
     slot, began, length_s = message.slot, terms.started_at, terms.length_s
     if slot.tick and terms.plan.ticks:
         schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
         began, length_s = schedule.due(slot.tick), schedule.interval_s
-    rounds = slot.round if isinstance(slot, Slot) and not terms.is_ahead else 0
-    return ChainTime(began + rounds * round_patience_s(length_s))
+    rounds = slot.round if isinstance(slot, Slot) and not terms.is_speculative else 0
+    return ChainTime(began + rounds * round_timeout_s(length_s))

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
 from hourglass.certificate.ticks import CertifiedTick
-from hourglass.records.attempt_events import AttemptEvents, attempts_in
+from hourglass.records.attempt_events import AttemptEvents, reconstruct_attempts
 from hourglass.records.participation_record import slot_of
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording
 from hourglass.workflow.definition import WorkflowDefinition
@@ -22,10 +22,10 @@ from hourglass.workflow.events import (
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime, Tick
 from hourglass.workflow.series import TickValue, decode_series
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import SeriesProposal, TickCertificate
 
-ENDS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
+TERMINAL_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class RecordedAttempt:
     """The recorded events and messages of one phase attempt."""
 
     events: AttemptEvents[RecordedEvent]
-    terms: AttemptTerms
+    terms: AttemptContext
     """The attempt's parameters. `terms.me` is the submitter if it is allowlisted, else the first allowlisted
     aggregator.
     """
@@ -72,7 +72,7 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
     for recorded in sorted(recording.messages, key=lambda recorded: recorded.at_ms):
         messages[slot_of(recorded.message)].append(recorded)
     found = []
-    for events in attempts_in(recording.events):
+    for events in reconstruct_attempts(recording.events):
         started = events.started
         phase = recording.workflow.definition.phases[started.phase_index]
         table = tables.get((started.operator_set, started.reference_timestamp))
@@ -82,9 +82,9 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
             )
         slot = phase_slot(recording.chain_id, recording.state_machine, started)
         inputs, completed = events.inputs(phase), events.completed
-        is_speculative = completed is not None and completed.round >= FIRST_ROUND_AHEAD
-        terms = AttemptTerms(
-            _aggregator(completed, recording.aggregators),
+        is_speculative = completed is not None and completed.round >= FIRST_SPECULATIVE_ROUND
+        terms = AttemptContext(
+            _choose_aggregator(completed, recording.aggregators),
             slot,
             started,
             events.first.at,
@@ -95,7 +95,9 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
             table,
             recording.aggregators,
             certified=() if is_speculative else None,
-            round_ahead=completed.round if completed is not None and is_speculative else FIRST_ROUND_AHEAD,
+            speculative_round=completed.round
+            if completed is not None and is_speculative
+            else FIRST_SPECULATIVE_ROUND,
         )
         found.append(RecordedAttempt(events, terms, tuple(messages[slot])))
     return tuple(
@@ -112,7 +114,7 @@ def check_recording(recording: Recording) -> None:
         raise ValueError("the recording contains a message about another execution")
 
 
-def _aggregator(completed: PhaseCompleted | None, allowlist: tuple[Address, ...]) -> Address:
+def _choose_aggregator(completed: PhaseCompleted | None, allowlist: tuple[Address, ...]) -> Address:
     if completed is not None and completed.submitter in allowlist:
         return completed.submitter
     return allowlist[0] if allowlist else ZERO_ADDRESS
@@ -129,7 +131,7 @@ def _check_events(recording: Recording) -> None:
             raise ValueError(
                 f"the recorded fallback of phase {event.phase_index} differs from the definition"
             )
-    if any(isinstance(event, ENDS) for event in events[:-1]):
+    if any(isinstance(event, TERMINAL_EVENTS) for event in events[:-1]):
         raise ValueError("the recording contains events after the end of the execution")
 
 
@@ -162,7 +164,10 @@ def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
         return (phase_result,)
     certified: dict[Tick, CertifiedTick] = {}
     for certified_tick in certified_ticks(attempt):
-        if certified_tick.tick in values and _value_of(certified_tick) == values[certified_tick.tick]:
+        if (
+            certified_tick.tick in values
+            and _decode_tick_value(certified_tick) == values[certified_tick.tick]
+        ):
             certified.setdefault(certified_tick.tick, certified_tick)
     ticks = (
         DecidedSlot(terms.slot.at_tick(tick).in_round(certified_tick.round), certified_tick.value)
@@ -183,7 +188,7 @@ def certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
                 pass
 
 
-def _value_of(tick: CertifiedTick) -> bytes | None:
+def _decode_tick_value(tick: CertifiedTick) -> bytes | None:
     try:
         return TickValue.decode(tick.value).value
     except ValueError:

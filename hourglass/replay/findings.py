@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum
 
-from hourglass.records.result_text import hexadecimal, read
+from hourglass.records.result_text import decode_for_display, format_hex
 from hourglass.replay.attempts import RecordedAttempt
 
 
@@ -49,7 +49,7 @@ def gap(subject: str, detail: str) -> ReplayFinding:
     return ReplayFinding(subject, ReplayVerdict.GAP, detail)
 
 
-def shown(value: bytes) -> str:
+def format_result(value: bytes) -> str:
     """Format a result of unknown type for display: numbers and text as they are, and anything else as hex."""
-    reading = read(value)
-    return reading.brief if reading.form in ("number", "text") else hexadecimal(value)
+    reading = decode_for_display(value)
+    return reading.brief if reading.form in ("number", "text") else format_hex(value)

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 
 from hourglass.errors import ChainError, HandlerError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.records.result_text import alike, cut, read
+from hourglass.records.result_text import common_prefix_length, decode_for_display, truncate
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, attempts_of, decided_slots
-from hourglass.replay.findings import ReplayVerdict, shown
-from hourglass.replay.operator_results import ReplayTools, result_in, verified_ticks
+from hourglass.replay.findings import ReplayVerdict, format_result
+from hourglass.replay.operator_results import ReplayTools, recompute_result, verified_ticks
 from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
@@ -64,7 +64,7 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
         attempt, tools
     )
     if not ticks and attempt.completed is not None:
-        slot, recorded = attempt.terms.slot, read(attempt.completed.result).text
+        slot, recorded = attempt.terms.slot, decode_for_display(attempt.completed.result).text
         return [
             RerunResult(
                 slot.phase_index,
@@ -72,7 +72,7 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
                 slot.attempt,
                 Tick(0),
                 ReplayVerdict.GAP,
-                cut(recorded, MAX_CHARACTERS),
+                truncate(recorded, MAX_CHARACTERS),
                 NO_TICKS,
             )
         ]
@@ -103,11 +103,13 @@ async def _rerun(
     if phase is None or (phase.name, phase.phase_type) != (recorded_phase.name, recorded_phase.phase_type):
         replacement = "nothing" if phase is None else f"{phase.name!r}, {phase.phase_type.name}"
         return compared(
-            ReplayVerdict.DIFFERS, shown(decided.result), f"the new code has {replacement} in its place"
+            ReplayVerdict.DIFFERS,
+            format_result(decided.result),
+            f"the new code has {replacement} in its place",
         )
-    recorded = _decoded(decided.result, phase, slot.tick)
+    recorded = _format_typed_result(decided.result, phase, slot.tick)
     try:
-        value = await result_in(slot, attempt, tools, decided.result)
+        value = await recompute_result(slot, attempt, tools, decided.result)
     except ChainError as error:
         return compared(
             ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
@@ -117,7 +119,7 @@ async def _rerun(
             return compared(
                 ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
             )
-        if tools.past is None and _awaits_event(recorded_phase):
+        if tools.past_chain is None and _awaits_event(recorded_phase):
             return compared(
                 ReplayVerdict.GAP,
                 recorded,
@@ -126,12 +128,12 @@ async def _rerun(
         return compared(ReplayVerdict.DIFFERS, recorded, f"{error.reason.code}: {error.detail}")
     if value is None:
         return compared(ReplayVerdict.GAP, recorded, "the proposal is not in the recording")
-    now = _decoded(value, phase, slot.tick)
+    now = _format_typed_result(value, phase, slot.tick)
     if value == decided.result:
         return compared(ReplayVerdict.EXACT, recorded, now)
     if now == recorded:
         # The displayed values are truncated before the first difference.
-        now += f" differs from byte {alike(value, decided.result)} on"
+        now += f" differs from byte {common_prefix_length(value, decided.result)} on"
     return compared(ReplayVerdict.DIFFERS, recorded, now)
 
 
@@ -142,7 +144,7 @@ def _awaits_event(phase: PhaseDefinition) -> bool:
     return isinstance(condition, DecidedByCode) or bool(chain_events(condition))
 
 
-def _decoded(value: bytes, phase: Phase[object], tick: Tick) -> str:
+def _format_typed_result(value: bytes, phase: Phase[object], tick: Tick) -> str:
     """Format a value using the phase's declared type, falling back to generic formatting if it cannot be decoded."""
     ending, kind = "", phase.result_type
     if tick:
@@ -153,6 +155,6 @@ def _decoded(value: bytes, phase: Phase[object], tick: Tick) -> str:
             ", and the series ends" if observed.stop else "",
         )
     try:
-        return cut(repr(kind.decode(value)), MAX_CHARACTERS) + ending
+        return truncate(repr(kind.decode(value)), MAX_CHARACTERS) + ending
     except ValueError:
-        return shown(value) + ending
+        return format_result(value) + ending

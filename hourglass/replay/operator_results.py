@@ -9,10 +9,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Self
 
-from agent.checks import Evidence, Identity, Objection
-from agent.condition import Met
-from agent.duty import Answer, Duty
-from agent.handlers import CodeRun, Handlers
+from agent.checks import ChainSnapshot, Identity, Rejection
+from agent.condition import ConditionMet
+from agent.duty import Duty, Response
+from agent.handlers import Handlers, Invocation
 from agent.series_checks import scope_of
 from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
@@ -26,7 +26,7 @@ from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed, ha
 from hourglass.chain.port import PhaseView
 from hourglass.errors import RefusedError
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
-from hourglass.replay.past_chain import PastChain, whole_payload_of
+from hourglass.replay.past_chain import PastChain, resolve_hashed_payload
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -42,7 +42,7 @@ from messages.types import Attestation, Observation, PhaseRequest, Proposal, Ser
 
 SECOND_MS = 1_000
 ANY_BLOCK = BlockNumber(0)
-Question = PhaseRequest | Proposal | SeriesProposal
+DutyRequest = PhaseRequest | Proposal | SeriesProposal
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +53,11 @@ class ReplayTools:
     handlers: Handlers
     backend: Backend
     entropy: Entropy
-    past: PastChain | None = None
+    past_chain: PastChain | None = None
     """Access to historical chain state, for handlers that read the chain. None for an offline replay."""
 
 
-async def result_in(
+async def recompute_result(
     slot: Slot, attempt: RecordedAttempt, tools: ReplayTools, recorded: bytes
 ) -> bytes | None:
     """Return the result that an honest operator signs in this slot, or None if no proposal for the slot was recorded.
@@ -69,7 +69,7 @@ async def result_in(
     if the inputs are available only on chain.
     """
     if not attempt.terms.plan.observes:
-        return await _result(attempt.terms.request(attempt.terms.slot), attempt, tools, 0.0)
+        return await _run_duty(attempt.terms.request(attempt.terms.slot), attempt, tools, 0.0)
     refusal: RefusedError | None = None
     other: bytes | None = None
     for recorded_message in attempt.messages:
@@ -78,7 +78,7 @@ async def result_in(
             continue
         known_s = (recorded_message.at_ms - attempt.messages[0].at_ms) / SECOND_MS
         try:
-            value = await _result(message, attempt, tools, known_s)
+            value = await _run_duty(message, attempt, tools, known_s)
         except RefusedError as error:
             # Anyone could have sent this proposal, and operators may have accepted a different one.
             refusal = refusal or error
@@ -97,7 +97,7 @@ def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[Decided
     A stream's result holds only its latest value, and an open phase has none, so the chain cannot confirm their ticks.
     """
     terms = attempt.terms
-    scope = scope_of(terms.slot, _evidence(attempt, tools.workflow, terms.started_at))
+    scope = scope_of(terms.slot, _reconstruct_chain_state(attempt, tools.workflow, terms.started_at))
     verified: dict[Tick, DecidedSlot] = {}
     for tick in certified_ticks(attempt):
         if (
@@ -121,16 +121,18 @@ def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
     )
 
 
-async def _result(message: Question, attempt: RecordedAttempt, tools: ReplayTools, known_s: float) -> bytes:
+async def _run_duty(
+    message: DutyRequest, attempt: RecordedAttempt, tools: ReplayTools, known_s: float
+) -> bytes:
     terms = attempt.terms
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
     identity = Identity(terms.table.operators[0].address, slot.chain_id, slot.state_machine)
     decided_at = _decided_at(attempt, slot.tick)
-    evidence = replace(_evidence(attempt, tools.workflow, decided_at), known_s=known_s)
+    evidence = replace(_reconstruct_chain_state(attempt, tools.workflow, decided_at), open_for_s=known_s)
     if isinstance(message, PhaseRequest):
-        evidence = replace(evidence, payload=await whole_payload_of(message.payload, tools.past))
+        evidence = replace(evidence, payload=await resolve_hashed_payload(message.payload, tools.past_chain))
     io = ReplayIO(identity, evidence, attempt.ended_at or terms.started.deadline, tools)
-    await Duty(identity, io, slot).answer(message)
+    await Duty(identity, io, slot).handle(message)
     if io.result is None:
         raise AssertionError("a new duty must either produce a result or refuse")
     return io.result
@@ -141,7 +143,7 @@ class ReplayIO:
     """An `OperatorIO` that uses the recording instead of the journal, the chain and external data sources."""
 
     me: Identity
-    evidence: Evidence
+    evidence: ChainSnapshot
     ended_at: ChainTime
     tools: ReplayTools
     result: bytes | None = None
@@ -156,7 +158,7 @@ class ReplayIO:
         """The signing interface, which this object implements without a key."""
         return self
 
-    async def look(self, slot: ObservationSlot, message: Message) -> Evidence:
+    async def read_snapshot(self, slot: ObservationSlot, message: Message) -> ChainSnapshot:
         """Return the chain state as of the time the slot was decided."""
         return self.evidence
 
@@ -165,40 +167,42 @@ class ReplayIO:
         events.
         """
 
-    def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
+    def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Do nothing, because a replay takes observations from the recording."""
 
-    def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
+    def record_speculation_base(
+        self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
+    ) -> None:
         """Do nothing, because a replay does not execute speculatively."""
 
-    def built_on(self, slot: ObservationSlot) -> None:
+    def speculation_base(self, slot: ObservationSlot) -> None:
         """Return None, because a replay has no speculative results to depend on."""
 
-    async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met:
+    async def evaluate_condition(self, request: PhaseRequest, evidence: ChainSnapshot) -> ConditionMet:
         """Treat the condition as met. A quorum has signed that it held, and its data source may have changed since."""
-        return Met()
+        return ConditionMet()
 
-    def look_again_later(self, request: PhaseRequest, evidence: Evidence) -> bool:
+    def schedule_condition_poll(self, request: PhaseRequest, evidence: ChainSnapshot) -> bool:
         """Return False, because a replay never polls a condition again."""
         return False
 
-    async def work(self, request: PhaseRequest, evidence: Evidence, met: Met) -> bytes:
+    async def run_handler(self, request: PhaseRequest, evidence: ChainSnapshot, met: ConditionMet) -> bytes:
         """Run the handler. Raises `HandlerError`, or `ChainError` if its chain reads cannot be repeated."""
-        code, past = CodeRun(request, evidence, self.me.operator), self.tools.past
+        code, past = Invocation(request, evidence, self.me.operator), self.tools.past_chain
         if past is not None:
-            code = await past.knowing(code, self.ended_at, self.me, self.tools.handlers)
+            code = await past.add_chain_context(code, self.ended_at, self.me, self.tools.handlers)
         return await self.tools.handlers.run(code)
 
-    async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes:
+    async def reduce(self, proposal: Proposal, evidence: ChainSnapshot) -> bytes:
         """Run the reducer on the proposal's observations. Raises `HandlerError`."""
         return await self.tools.handlers.reduce(proposal, evidence)
 
-    async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
+    async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the signatures of the tick certificates are valid."""
         entropy = self.tools.entropy(COEFFICIENT_BYTES * len(ticks))
         return are_signed(ticks, scope, self.tools.backend, entropy)
 
-    async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
+    async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
         """Raise `AssertionError`, because a replay takes observations from the recording and never creates them."""
         raise AssertionError("a replay must not run handlers that observe external data")
 
@@ -207,13 +211,13 @@ class ReplayIO:
         self.result = unsigned.result
         return unsigned.signed(self.me.operator, b"")
 
-    def count_on(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
         """Do nothing, because a replay takes observations from the recording."""
 
-    async def publish(self, answer: Answer) -> None:
+    async def publish(self, answer: Response) -> None:
         """Discard the response, because a replay has no bus."""
 
-    def report(self, slot: ObservationSlot, objection: Objection) -> None:
+    def log_rejection(self, slot: ObservationSlot, objection: Rejection) -> None:
         """Raise the duty's rejection as a `RefusedError`."""
         raise RefusedError(objection.reason, objection.detail)
 
@@ -233,7 +237,9 @@ def _decided_at(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
     return terms.started.deadline if attempt.ended_at is None else attempt.ended_at
 
 
-def _evidence(attempt: RecordedAttempt, workflow: RegisteredWorkflow, as_of: ChainTime) -> Evidence:
+def _reconstruct_chain_state(
+    attempt: RecordedAttempt, workflow: RegisteredWorkflow, as_of: ChainTime
+) -> ChainSnapshot:
     """Reconstruct the chain state that an agent read while the attempt was open."""
     terms, started = attempt.terms, attempt.terms.started
     view = PhaseView(
@@ -256,6 +262,6 @@ def _evidence(attempt: RecordedAttempt, workflow: RegisteredWorkflow, as_of: Cha
         result_hash=bytes(WORD_BYTES),
         aggregators=terms.aggregators,
     )
-    return Evidence(
-        view, terms.table, terms.phase, execution_start=terms.started_at if terms.is_ahead else None
+    return ChainSnapshot(
+        view, terms.table, terms.phase, execution_start=terms.started_at if terms.is_speculative else None
     )

@@ -6,17 +6,17 @@ Recordings do not include the state of other contracts, so the RPC endpoint must
 from dataclasses import dataclass, replace
 
 from agent.checks import Identity
-from agent.condition import Met, met_then
-from agent.handlers import CodeRun, Handlers
-from agent.read_point import ReadBlock, first_from, read_point_of
+from agent.condition import ConditionMet, reconstruct_condition_met
+from agent.handlers import Handlers, Invocation
+from agent.read_point import ReadBlock, first_block_at_or_after, read_point_of
 from hourglass.chain.port import Chain
-from hourglass.chain.starting_event import found_on
+from hourglass.chain.starting_event import find_starting_event
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.starting_event import event_in, whole_payload
+from hourglass.workflow.starting_event import decode_event_payload, encode_full_event_payload
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,9 @@ class PastChain:
     deliveries: Address | None = None
     """The address of the `Deliveries` contract, needed for phases that wait for a delivery."""
 
-    async def knowing(self, code: CodeRun, ended_at: ChainTime, me: Identity, handlers: Handlers) -> CodeRun:
+    async def add_chain_context(
+        self, code: Invocation, ended_at: ChainTime, me: Identity, handlers: Handlers
+    ) -> Invocation:
         """Return `code` with the data that the phase waited for and the block at which its handler reads the chain.
 
         The recording has timestamps but no block numbers, so the blocks are looked up. Raises `ChainError` or
@@ -36,12 +38,14 @@ class PastChain:
         evidence, phase = code.evidence, code.evidence.phase
         began, ended = await self._block_at(evidence.view.started_at), await self._block_at(ended_at)
         view = replace(evidence.view, started_block=began.block, block=ended.block, as_of=ended.time)
-        past_evidence, met = replace(evidence, view=view), Met()
+        past_evidence, met = replace(evidence, view=view), ConditionMet()
         if PLANS[phase.phase_type].gated and phase.options.trigger_mode is TriggerMode.OPERATORS:
             identity = replace(me, deliveries=self.deliveries)
-            met = await met_then(replace(code, evidence=past_evidence), self.chain, handlers, identity)
+            met = await reconstruct_condition_met(
+                replace(code, evidence=past_evidence), self.chain, handlers, identity
+            )
         point = await read_point_of(code.request.slot, past_evidence, self.chain, met.held_since, 0)
-        return replace(code, point=point, awaited=met.awaited)
+        return replace(code, read_point=point, awaited=met.awaited)
 
     async def _block_at(self, timestamp: ChainTime) -> ReadBlock:
         """Return the first block at or after the timestamp, or the head block if there is none."""
@@ -50,21 +54,21 @@ class PastChain:
         if first is None:
             raise ChainError(Reason.STATE_UNAVAILABLE, f"The endpoint has no block {number}.")
         early, late = ReadBlock(first.number, first.timestamp), ReadBlock(head.number, head.timestamp)
-        return await first_from(timestamp, early, late, self.chain) or late
+        return await first_block_at_or_after(timestamp, early, late, self.chain) or late
 
 
-async def whole_payload_of(payload: bytes, past: PastChain | None) -> bytes | None:
+async def resolve_hashed_payload(payload: bytes, past: PastChain | None) -> bytes | None:
     """Rebuild a payload that contains only the hash of its event's data. Return None for any other payload.
 
     Raises `ChainError` if the event's data cannot be read from the chain.
     """
-    event = event_in(payload)
+    event = decode_event_payload(payload)
     if event is None or not event.is_by_hash:
         return None
-    found = None if past is None else await found_on(past.chain, event)
+    found = None if past is None else await find_starting_event(past.chain, event)
     if found is None:
         detail = "The recording has only the hash of the event that started the execution"
         raise ChainError(
             Reason.STATE_UNAVAILABLE, f"{detail}: pass --network to read the event from the chain."
         )
-    return whole_payload(found[0])
+    return encode_full_event_payload(found[0])

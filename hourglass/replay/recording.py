@@ -54,7 +54,7 @@ class Recording:
         return self.events[0].event.execution_id
 
 
-def recordable(message: Message) -> Message:
+def sanitize_for_recording(message: Message) -> Message:
     """Return the message without the fields that vary between resends or that may contain secrets.
 
     A refusal's detail is an error message from the operator's own code, and could contain a URL with an API key.

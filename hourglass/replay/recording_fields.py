@@ -47,19 +47,19 @@ from messages.fields import (
     UINT32_FIELD,
     WORD,
     Shape,
-    exactly,
+    bounded_bytes,
+    fixed_bytes,
     integer,
-    listed,
+    list_of,
     malformed,
     optional,
     row,
     text,
-    up_to,
 )
 
 MAX_TRIGGERS = 16
 """The contract's limit on the number of trigger accounts per workflow."""
-MAX_COLUMNS = 16
+MAX_WEIGHT_TYPES = 16
 """Maximum number of stake weight types in an operator table."""
 MAX_ERROR_CHARACTERS = 128
 MAX_CERTIFICATE_BYTES = 1_048_576
@@ -72,12 +72,12 @@ def _boolean(value: object) -> bool:
     return value
 
 
-def _numbered(kind: Callable[[int], Any], maximum: int) -> Shape:
+def _enum_shape(kind: Callable[[int], Any], maximum: int) -> Shape:
     shape = integer(maximum)
     return Shape(int, lambda value: kind(shape.unpack(value)), shape.schema)
 
 
-def fields_of(kind: type[Any], *shapes: Shape) -> Shape:
+def dataclass_shape(kind: type[Any], *shapes: Shape) -> Shape:
     """Build a shape that encodes a dataclass as the list of its fields, omitting fields with `compare=False`."""
     names = [field.name for field in fields(kind) if field.compare]
     named = dict(zip(names, shapes, strict=True))
@@ -86,64 +86,66 @@ def fields_of(kind: type[Any], *shapes: Shape) -> Shape:
 
 BOOLEAN = Shape(_boolean, _boolean, {"type": "boolean"})
 TIME = integer(MSGPACK_UINT)
-BIG = Shape(
+UINT256 = Shape(
     lambda value: value.to_bytes(WORD_BYTES, "big"),
     lambda value: int.from_bytes(WORD.unpack(value), "big"),
     WORD.schema,
 )
 """Encodes a uint256 as 32 bytes, because it is too large for a msgpack integer."""
 INDEX = UINT32_FIELD
-WEIGHTS = listed(BIG, MAX_COLUMNS)
+WEIGHTS = list_of(UINT256, MAX_WEIGHT_TYPES)
 
 # ── The definition ────────────────────────────────────────────────────────────────────────────────────
 
-OPTIONS = fields_of(
+OPTIONS = dataclass_shape(
     PhaseOptions,
     optional(ADDRESS),
     UINT32_FIELD,
-    _numbered(FailurePolicy, max(FailurePolicy)),
+    _enum_shape(FailurePolicy, max(FailurePolicy)),
     INDEX,
-    _numbered(TriggerMode, max(TriggerMode)),
+    _enum_shape(TriggerMode, max(TriggerMode)),
     BOOLEAN,
 )
-PHASE = fields_of(
+PHASE = dataclass_shape(
     PhaseDefinition,
     text(MAX_NAME_BYTES),
-    _numbered(PhaseType, max(PhaseType)),
+    _enum_shape(PhaseType, max(PhaseType)),
     UINT32_FIELD,
-    listed(INDEX, MAX_PHASES),
-    up_to(MAX_CONDITION_BYTES),
+    list_of(INDEX, MAX_PHASES),
+    bounded_bytes(MAX_CONDITION_BYTES),
     UINT32_FIELD,
-    up_to(MAX_METADATA_BYTES),
-    BIG,
+    bounded_bytes(MAX_METADATA_BYTES),
+    UINT256,
     UINT32_FIELD,
     OPTIONS,
 )
-DEFINITION = fields_of(WorkflowDefinition, text(MAX_NAME_BYTES), listed(PHASE, MAX_PHASES), UINT32_FIELD)
-WORKFLOW = fields_of(
-    RegisteredWorkflow, WORD, ADDRESS, UINT32_FIELD, WORD, ADDRESS, listed(ADDRESS, MAX_TRIGGERS), DEFINITION
+DEFINITION = dataclass_shape(
+    WorkflowDefinition, text(MAX_NAME_BYTES), list_of(PHASE, MAX_PHASES), UINT32_FIELD
+)
+WORKFLOW = dataclass_shape(
+    RegisteredWorkflow, WORD, ADDRESS, UINT32_FIELD, WORD, ADDRESS, list_of(ADDRESS, MAX_TRIGGERS), DEFINITION
 )
 
 # ── Operator tables ───────────────────────────────────────────────────────────────────────────────────
 
-_G1, _G2 = exactly(G1_BYTES), exactly(G2_BYTES)
+_G1, _G2 = fixed_bytes(G1_BYTES), fixed_bytes(G2_BYTES)
 G1 = Shape(G1Point.to_bytes, lambda value: G1Point.from_bytes(_G1.unpack(value)), _G1.schema)
 G2 = Shape(
     G2Point.to_bytes, lambda value: G2Point.from_bytes(_G2.unpack(value), default_backend()), _G2.schema
 )
-BN254_TABLE = fields_of(
+BN254_TABLE = dataclass_shape(
     OperatorTable,
     OPERATOR_SET,
     UINT32_FIELD,
     TIME,
-    listed(fields_of(Operator, ADDRESS, G1, G2, WEIGHTS), MAX_OPERATORS),
+    list_of(dataclass_shape(Operator, ADDRESS, G1, G2, WEIGHTS), MAX_OPERATORS),
 )
-ECDSA_TABLE = fields_of(
+ECDSA_TABLE = dataclass_shape(
     EcdsaOperatorTable,
     OPERATOR_SET,
     UINT32_FIELD,
     TIME,
-    listed(fields_of(EcdsaOperator, ADDRESS, ADDRESS, WEIGHTS), MAX_OPERATORS),
+    list_of(dataclass_shape(EcdsaOperator, ADDRESS, ADDRESS, WEIGHTS), MAX_OPERATORS),
     WORD,
 )
 ECDSA_TABLE_FIELDS = len(fields(EcdsaOperatorTable))
@@ -158,22 +160,29 @@ TABLE = Shape(
 
 # ── Events ────────────────────────────────────────────────────────────────────────────────────────────
 
-_OF_PHASE = (WORD, INDEX)
-_OF_ATTEMPT = (WORD, INDEX, UINT32_FIELD)
+_PHASE_FIELDS = (WORD, INDEX)
+_ATTEMPT_FIELDS = (WORD, INDEX, UINT32_FIELD)
 EVENTS: Mapping[type[Any], Shape] = {
-    kind: fields_of(kind, *shapes)
+    kind: dataclass_shape(kind, *shapes)
     for kind, shapes in {
-        WorkflowExecutionStarted: (WORD, WORD, ADDRESS, up_to(MAX_PAYLOAD_BYTES)),
-        PhaseStarted: (*_OF_ATTEMPT, OPERATOR_SET, UINT32_FIELD, TIME, WORD, BOOLEAN),
-        ConditionalTriggerActivated: (*_OF_ATTEMPT, ADDRESS, up_to(MAX_TRIGGER_DATA_BYTES), WORD),
-        PhaseCompleted: (*_OF_ATTEMPT, UINT32_FIELD, up_to(MAX_RESULT_BYTES), BIG, BIG, ADDRESS),
-        PhaseFailed: (*_OF_ATTEMPT, text(MAX_ERROR_CHARACTERS)),
-        PhaseTimedOut: (*_OF_ATTEMPT, TIME),
-        PhaseSkipped: _OF_ATTEMPT,
-        PhaseFellBack: (*_OF_PHASE, INDEX),
-        PhaseGivenUp: _OF_PHASE,
+        WorkflowExecutionStarted: (WORD, WORD, ADDRESS, bounded_bytes(MAX_PAYLOAD_BYTES)),
+        PhaseStarted: (*_ATTEMPT_FIELDS, OPERATOR_SET, UINT32_FIELD, TIME, WORD, BOOLEAN),
+        ConditionalTriggerActivated: (*_ATTEMPT_FIELDS, ADDRESS, bounded_bytes(MAX_TRIGGER_DATA_BYTES), WORD),
+        PhaseCompleted: (
+            *_ATTEMPT_FIELDS,
+            UINT32_FIELD,
+            bounded_bytes(MAX_RESULT_BYTES),
+            UINT256,
+            UINT256,
+            ADDRESS,
+        ),
+        PhaseFailed: (*_ATTEMPT_FIELDS, text(MAX_ERROR_CHARACTERS)),
+        PhaseTimedOut: (*_ATTEMPT_FIELDS, TIME),
+        PhaseSkipped: _ATTEMPT_FIELDS,
+        PhaseFellBack: (*_PHASE_FIELDS, INDEX),
+        PhaseGivenUp: _PHASE_FIELDS,
         WorkflowCompleted: (WORD,),
-        WorkflowFailed: _OF_PHASE,
+        WorkflowFailed: _PHASE_FIELDS,
         WorkflowCancelled: (WORD, ADDRESS),
     }.items()
 }

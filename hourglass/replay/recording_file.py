@@ -23,13 +23,13 @@ from hourglass.replay.recording_fields import (
     TABLE,
     TIME,
     WORKFLOW,
-    fields_of,
+    dataclass_shape,
 )
 from hourglass.workflow.definition import MAX_PHASES
 from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.validation import MAX_ATTEMPTS, validate
 from messages import wire
-from messages.fields import ADDRESS, MSGPACK_UINT, Shape, integer, listed, up_to
+from messages.fields import ADDRESS, MSGPACK_UINT, Shape, bounded_bytes, integer, list_of
 from messages.wire import unpack
 
 VERSION = 1
@@ -46,18 +46,18 @@ MAX_EVENTS = 4 * MAX_PHASES * MAX_ATTEMPTS
 
 MESSAGE_AT = integer(2**32 * 1_000 - 1)
 """A message time in milliseconds, limited to the largest block timestamp so that floats represent it accurately."""
-_BYTES = up_to(wire.MAX_MESSAGE_BYTES)
+_BYTES = bounded_bytes(wire.MAX_MESSAGE_BYTES)
 MESSAGE = Shape(wire.encode, lambda value: wire.decode(_BYTES.unpack(value)), _BYTES.schema)
-RECORDING = fields_of(
+RECORDING = dataclass_shape(
     Recording,
     integer(MSGPACK_UINT),
     ADDRESS,
     TIME,
     WORKFLOW,
-    listed(ADDRESS, MAX_AGGREGATORS),
-    listed(fields_of(RecordedEvent, TIME, EVENT, up_to(MAX_CERTIFICATE_BYTES)), MAX_EVENTS),
-    listed(TABLE, MAX_PHASES * MAX_ATTEMPTS),
-    listed(fields_of(RecordedMessage, MESSAGE_AT, MESSAGE), MAX_MESSAGES),
+    list_of(ADDRESS, MAX_AGGREGATORS),
+    list_of(dataclass_shape(RecordedEvent, TIME, EVENT, bounded_bytes(MAX_CERTIFICATE_BYTES)), MAX_EVENTS),
+    list_of(TABLE, MAX_PHASES * MAX_ATTEMPTS),
+    list_of(dataclass_shape(RecordedMessage, MESSAGE_AT, MESSAGE), MAX_MESSAGES),
 )
 
 
@@ -66,13 +66,15 @@ def encode_recording(recording: Recording) -> bytes:
     try:
         content: bytes = msgpack.packb(RECORDING.pack(recording), use_bin_type=True)
     except DecodeError as error:
-        raise _unusable(error.detail) from error
+        raise _unusable_error(error.detail) from error
     if len(content) > MAX_CONTENT_BYTES:
-        raise _unusable(f"The recording has {len(content)} bytes, but the limit is {MAX_CONTENT_BYTES}.")
-    return sealed(content)
+        raise _unusable_error(
+            f"The recording has {len(content)} bytes, but the limit is {MAX_CONTENT_BYTES}."
+        )
+    return wrap_content(content)
 
 
-def sealed(content: bytes) -> bytes:
+def wrap_content(content: bytes) -> bytes:
     """Compress the content and wrap it in the file envelope with its version and hash."""
     file = {
         "v": VERSION,
@@ -90,60 +92,62 @@ def decode_recording(data: bytes) -> Recording:
     The returned recording can be replayed: its events are in a valid order, and every attempt has its operator table.
     """
     if len(data) > MAX_FILE_BYTES:
-        raise _unusable(f"The file has {len(data)} bytes, but the limit is {MAX_FILE_BYTES}.")
-    content = unsealed(data)
+        raise _unusable_error(f"The file has {len(data)} bytes, but the limit is {MAX_FILE_BYTES}.")
+    content = unwrap_content(data)
     try:
-        recording: Recording = RECORDING.unpack(_unpacked(content))
+        recording: Recording = RECORDING.unpack(_unpack_msgpack(content))
         validate(recording.workflow.definition)
         check_recording(recording)
     except (DecodeError, DefinitionError) as error:
-        raise _unusable(error.detail) from error
+        raise _unusable_error(error.detail) from error
     except ValueError as error:
-        raise _unusable(f"{error}.") from error
+        raise _unusable_error(f"{error}.") from error
     return recording
 
 
-def unsealed(data: bytes) -> bytes:
+def unwrap_content(data: bytes) -> bytes:
     """Extract a file's content and verify its hash. Raises `ConfigError(RECORDING_UNUSABLE)`."""
-    file = _unpacked(data)
+    file = _unpack_msgpack(data)
     if not isinstance(file, dict) or file.get("t") != KIND:
-        raise _unusable("The file is not a recording.")
+        raise _unusable_error("The file is not a recording.")
     version, packed, expected = file.get("v"), file.get("z"), file.get("h")
     if type(version) is not int or version != VERSION:
-        raise _unusable(
+        raise _unusable_error(
             f"The file has format version {str(version)[:20]}, but this release reads only version {VERSION}."
         )
     if not isinstance(packed, bytes) or not isinstance(expected, bytes):
-        raise _unusable("The file lacks its content or its hash.")
-    content = _inflated(packed)
+        raise _unusable_error("The file lacks its content or its hash.")
+    content = _decompress(packed)
     if keccak(content) != expected:
         stored_hash = expected[:WORD_BYTES].hex()
-        raise _unusable(
+        raise _unusable_error(
             f"The content hashes to 0x{keccak(content).hex()}, but the file's stored hash is 0x{stored_hash}."
         )
     return content
 
 
-def _inflated(packed: bytes) -> bytes:
+def _decompress(packed: bytes) -> bytes:
     decompressor = zlib.decompressobj()
     try:
         content = decompressor.decompress(packed, MAX_CONTENT_BYTES)
     except zlib.error as error:
-        raise _unusable(f"The compressed content is damaged: {error}.") from error
+        raise _unusable_error(f"The compressed content is damaged: {error}.") from error
     if not decompressor.eof or decompressor.unused_data:
-        raise _unusable(
+        raise _unusable_error(
             "The compressed content is truncated, has trailing data, or expands to more than "
             f"{MAX_CONTENT_BYTES} bytes."
         )
     return content
 
 
-def _unpacked(data: bytes) -> Any:
+def _unpack_msgpack(data: bytes) -> Any:
     try:
         return unpack(data, MAX_VALUES, max_array_len=MAX_MESSAGES, max_map_len=len("vthz"))
     except ValueError as error:
-        raise _unusable(f"The data is not valid msgpack or exceeds the size limits: {error}.") from error
+        raise _unusable_error(
+            f"The data is not valid msgpack or exceeds the size limits: {error}."
+        ) from error
 
 
-def _unusable(detail: str) -> ConfigError:
+def _unusable_error(detail: str) -> ConfigError:
     return ConfigError(Reason.RECORDING_UNUSABLE, detail)

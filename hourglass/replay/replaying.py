@@ -13,7 +13,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from agent.handlers import Handlers
-from agent.performers.reducing import DefinedReducers
+from agent.performers.reducing import BuiltinReducers
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import (
     AnyCertificate,
@@ -21,17 +21,17 @@ from hourglass.certificate.certification import (
     Signature,
     certify_or_blame,
     decode_certificate,
-    invalid_among,
+    find_invalid_signatures,
     read_signature,
     signers_of,
     verify_any,
 )
 from hourglass.certificate.digests import definition_hash, inputs_hash, message_hash, workflow_id
 from hourglass.certificate.ecdsa import is_authentic
-from hourglass.certificate.stake_tally import FULL, quorum_reached
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS, quorum_reached
 from hourglass.errors import HandlerError, PointError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.replay.aggregator_decision import Decided, decide
+from hourglass.replay.aggregator_decision import ReplayedDecision, replay_decision
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, attempts_of, decided_slots
 from hourglass.replay.findings import (
     ReplayedAttempt,
@@ -39,18 +39,18 @@ from hourglass.replay.findings import (
     ReplayVerdict,
     differs,
     exact,
+    format_result,
     gap,
-    shown,
 )
-from hourglass.replay.operator_results import ReplayTools, result_in, was_proposed
+from hourglass.replay.operator_results import ReplayTools, recompute_result, was_proposed
 from hourglass.replay.recording import Recording
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Digest
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
 from messages.types import Attestation, Observation
 
 REDUCE_TIMEOUT_S = 10.0
-UNEXPLAINED = {
+GAP_EXPLANATIONS = {
     Reason.WRONG_PROPOSER: (
         "the proposer was not the leader according to the aggregator allowlist at recording time; the allowlist "
         "may have changed since the execution"
@@ -87,28 +87,28 @@ def replay_definition(recording: Recording) -> ReplayFinding:
 
 async def replay(recording: Recording, backend: Backend, entropy: Entropy) -> tuple[ReplayedAttempt, ...]:
     """Replay every phase attempt in start order, and return the findings for each."""
-    handlers = Handlers(DefinedReducers(), REDUCE_TIMEOUT_S)
+    handlers = Handlers(BuiltinReducers(), REDUCE_TIMEOUT_S)
     tools = ReplayTools(recording.workflow, handlers, backend, entropy)
-    return tuple([await _replay(attempt, tools) for attempt in attempts_of(recording)])
+    return tuple([await _replay_attempt(attempt, tools) for attempt in attempts_of(recording)])
 
 
-async def _replay(attempt: RecordedAttempt, tools: ReplayTools) -> ReplayedAttempt:
-    findings = [_inputs(attempt)]
+async def _replay_attempt(attempt: RecordedAttempt, tools: ReplayTools) -> ReplayedAttempt:
+    findings = [_check_inputs(attempt)]
     if attempt.terms.started.waiting:
         closed = exact("gate", "the phase was waiting for its trigger, so no request was sent to operators")
         return ReplayedAttempt(attempt, (*findings, closed))
     signatures = _check_signatures(attempt, tools)
     if attempt.messages:
-        findings += [_signatures(signatures), *await _values(attempt, tools)]
-        findings.append(_decision(attempt, decide(attempt, tools.backend, tools.entropy)))
+        findings += [_summarize_signatures(signatures), *await _check_values(attempt, tools)]
+        findings.append(_check_decision(attempt, replay_decision(attempt, tools.backend, tools.entropy)))
     else:
         findings.append(gap("bus", NO_MESSAGES))
     if attempt.completed is not None:
-        findings.append(_certificate(attempt, attempt.completed, signatures, tools))
+        findings.append(_check_certificate(attempt, attempt.completed, signatures, tools))
     return ReplayedAttempt(attempt, tuple(findings))
 
 
-def _inputs(attempt: RecordedAttempt) -> ReplayFinding:
+def _check_inputs(attempt: RecordedAttempt) -> ReplayFinding:
     terms = attempt.terms
     computed = inputs_hash(terms.payload, terms.dependency_results, terms.trigger_data)
     if computed == terms.inputs_hash:
@@ -122,7 +122,7 @@ def _inputs(attempt: RecordedAttempt) -> ReplayFinding:
 
 
 @dataclass(slots=True)
-class _Signatures:
+class _VerifiedSignatures:
     """The result of verifying the signatures that the table's operators sent for one attempt."""
 
     valid: dict[Digest, dict[Address, Signature]] = field(default_factory=lambda: defaultdict(dict))
@@ -133,9 +133,9 @@ class _Signatures:
     """The operator named by each message that has an invalid signature."""
 
 
-def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatures:
+def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _VerifiedSignatures:
     """Verify observations individually, and verify the attestations of each digest as a batch."""
-    found, table = _Signatures(), attempt.terms.table
+    found, table = _VerifiedSignatures(), attempt.terms.table
     signed: dict[Digest, list[tuple[Address, Signature]]] = defaultdict(list)
     for recorded in attempt.messages:
         match recorded.message:
@@ -146,7 +146,7 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatur
                 ):
                     found.invalid.append(message.operator)
             case Attestation() as speculative if (
-                speculative.slot.round >= FIRST_ROUND_AHEAD
+                speculative.slot.round >= FIRST_SPECULATIVE_ROUND
                 and speculative.reference_timestamp != table.reference_timestamp
             ):
                 pass  # Speculative attestation for a mispredicted table, which the recording may lack.
@@ -164,13 +164,13 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatur
             case _:
                 pass
     for digest, pairs in signed.items():
-        bad = set(invalid_among(table, digest, pairs, tools.backend, tools.entropy))
+        bad = set(find_invalid_signatures(table, digest, pairs, tools.backend, tools.entropy))
         found.invalid += [pairs[index][0] for index in sorted(bad)]
         found.valid[digest] |= dict(pair for index, pair in enumerate(pairs) if index not in bad)
     return found
 
 
-def _signatures(found: _Signatures) -> ReplayFinding:
+def _summarize_signatures(found: _VerifiedSignatures) -> ReplayFinding:
     count = f"{found.observations} observations, {found.attestations} attestations"
     if not found.invalid:
         return exact("signatures", f"{count}: all signatures are valid")
@@ -184,11 +184,11 @@ def _signatures(found: _Signatures) -> ReplayFinding:
 # ── Values ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-async def _values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFinding]:
+async def _check_values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFinding]:
     """Recompute the values of a phase with observations. Other phases need the author's handlers and are skipped."""
     if not attempt.terms.plan.observes:
         return []
-    found = [await _value(decided, attempt, tools) for decided in decided_slots(attempt)]
+    found = [await _check_value(decided, attempt, tools) for decided in decided_slots(attempt)]
     ticks = [finding for finding in found[:-1] if finding.verdict is ReplayVerdict.EXACT]
     others = [finding for finding in found if finding not in ticks]
     return (
@@ -196,30 +196,30 @@ async def _values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFi
     )
 
 
-async def _value(decided: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools) -> ReplayFinding:
+async def _check_value(decided: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools) -> ReplayFinding:
     subject = f"tick {decided.slot.tick}" if decided.slot.tick else "value"
     try:
-        value = await result_in(decided.slot, attempt, tools, decided.result)
+        value = await recompute_result(decided.slot, attempt, tools, decided.result)
     except HandlerError as error:
         if error.reason is Reason.REDUCER_UNKNOWN:
             return gap(subject, "the phase uses a custom reducer: pass --handlers to run it")
         return differs(subject, f"{error.reason.summary} {error.detail}")
     except RefusedError as error:
-        if error.reason in UNEXPLAINED and was_proposed(decided.slot, attempt):
-            return gap(subject, UNEXPLAINED[error.reason])
+        if error.reason in GAP_EXPLANATIONS and was_proposed(decided.slot, attempt):
+            return gap(subject, GAP_EXPLANATIONS[error.reason])
         return differs(subject, f"operators refuse the proposal: {error.reason.summary} {error.detail}")
     if value is None:
         return gap(subject, f"the proposal of {round_name(decided.slot.round)} is not in the recording")
-    summary = f"the proposal reduces to {shown(value)}"
+    summary = f"the proposal reduces to {format_result(value)}"
     if value == decided.result:
         return exact(subject, summary)
-    return differs(subject, f"{summary}, but a quorum signed {shown(decided.result)}")
+    return differs(subject, f"{summary}, but a quorum signed {format_result(decided.result)}")
 
 
 # ── The aggregator's decision ─────────────────────────────────────────────────────────────────────────
 
 
-def _decision(attempt: RecordedAttempt, decided: Decided | None) -> ReplayFinding:
+def _check_decision(attempt: RecordedAttempt, decided: ReplayedDecision | None) -> ReplayFinding:
     subject, completed = "decision", attempt.completed
     if decided is None:
         if completed is None:
@@ -229,8 +229,8 @@ def _decision(attempt: RecordedAttempt, decided: Decided | None) -> ReplayFindin
         )
     total, threshold = attempt.terms.table.total_weights[0], attempt.terms.phase.consensus_threshold
     summary = (
-        f"{shown(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of {total} stake where "
-        f"{f'{threshold * 100 / FULL:g} %' if threshold else 'any'} are needed, after {decided.after_s:.2f} s"
+        f"{format_result(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of {total} stake where "
+        f"{f'{threshold * 100 / FULL_BASIS_POINTS:g} %' if threshold else 'any'} are needed, after {decided.after_s:.2f} s"
     )
     if completed is None:
         return gap(
@@ -238,14 +238,14 @@ def _decision(attempt: RecordedAttempt, decided: Decided | None) -> ReplayFindin
         )
     if decided.result == completed.result:
         return exact(subject, summary)
-    return differs(subject, f"{summary}; the contract accepted {shown(completed.result)}")
+    return differs(subject, f"{summary}; the contract accepted {format_result(completed.result)}")
 
 
 # ── The certificate ───────────────────────────────────────────────────────────────────────────────────
 
 
-def _certificate(
-    attempt: RecordedAttempt, completed: PhaseCompleted, signatures: _Signatures, tools: ReplayTools
+def _check_certificate(
+    attempt: RecordedAttempt, completed: PhaseCompleted, signatures: _VerifiedSignatures, tools: ReplayTools
 ) -> ReplayFinding:
     subject, table = "certificate", attempt.terms.table
     if not attempt.certificate:
@@ -269,11 +269,11 @@ def _certificate(
         return differs(subject, f"the certificate has {counted} stake, but the contract counted {on_chain}")
     if not quorum_reached(signed, table.total_weights, attempt.terms.phase.consensus_threshold):
         return differs(subject, f"the certificate's stake of {signed[0]} is below the threshold")
-    return _recomputed(attempt, certificate, signatures, tools)
+    return _rebuild_certificate(attempt, certificate, signatures, tools)
 
 
-def _recomputed(
-    attempt: RecordedAttempt, certificate: AnyCertificate, signatures: _Signatures, tools: ReplayTools
+def _rebuild_certificate(
+    attempt: RecordedAttempt, certificate: AnyCertificate, signatures: _VerifiedSignatures, tools: ReplayTools
 ) -> ReplayFinding:
     subject, table = "certificate", attempt.terms.table
     signers = signers_of(certificate, table)

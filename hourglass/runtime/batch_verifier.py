@@ -19,15 +19,15 @@ from hourglass.certificate.certification import (
     AnyTable,
     BadSignatures,
     Signature,
-    Unchecked,
+    UnverifiedSignatures,
+    certify_batch,
     certify_or_blame,
-    certify_together,
 )
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.ticks import CertifiedTick, ScopedTick, TickScope, are_all_signed, are_signed
 from hourglass.workflow.identifiers import Address, MessageHash
 
-MAX_TOGETHER = 32
+MAX_BATCH_SIZE = 32
 """The maximum number of certificates per batch, which bounds the latency of the first certificate."""
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ class _Queue(Generic[T, R]):
     _waiting: list[tuple[T, asyncio.Future[R | None]]] = field(default_factory=list)
     _is_busy: bool = False
 
-    async def checked(self, item: T, backend: Backend) -> R | None:
+    async def verify(self, item: T, backend: Backend) -> R | None:
         """Verify an item in the next batch. Return its result, or None if any item in the batch is invalid."""
         loop = asyncio.get_running_loop()
         result: asyncio.Future[R | None] = loop.create_future()
@@ -51,17 +51,17 @@ class _Queue(Generic[T, R]):
         if not self._is_busy:
             self._is_busy = True
             # Defer to the next loop iteration, so that other callers can join the batch.
-            loop.call_soon(self._begin, backend)
+            loop.call_soon(self._start_batch, backend)
         return await result
 
-    def _begin(self, backend: Backend) -> None:
-        batch, self._waiting = self._waiting[:MAX_TOGETHER], self._waiting[MAX_TOGETHER:]
+    def _start_batch(self, backend: Backend) -> None:
+        batch, self._waiting = self._waiting[:MAX_BATCH_SIZE], self._waiting[MAX_BATCH_SIZE:]
         entropy = secrets.token_bytes(len(batch) * COEFFICIENT_BYTES)
         items = [item for item, _ in batch]
         work = asyncio.get_running_loop().run_in_executor(None, self.check, items, backend, entropy)
-        work.add_done_callback(partial(self._end, [result for _, result in batch], backend))
+        work.add_done_callback(partial(self._finish_batch, [result for _, result in batch], backend))
 
-    def _end(
+    def _finish_batch(
         self,
         waiting: Sequence[asyncio.Future[R | None]],
         backend: Backend,
@@ -75,19 +75,19 @@ class _Queue(Generic[T, R]):
                 future.set_result(result)
         self._is_busy = bool(self._waiting)
         if self._is_busy:
-            self._begin(backend)
+            self._start_batch(backend)
 
 
-def _signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> Sequence[bool] | None:
+def _verify_ticks(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> Sequence[bool] | None:
     return [True] * len(ticks) if are_all_signed(ticks, backend, entropy) else None
 
 
 @dataclass(slots=True)
-class SharedChecks:
+class BatchVerifier:
     """A node's batch verifier for certificates and ticks. Use it from a single event loop."""
 
-    _results: _Queue[Unchecked, Certificate] = field(default_factory=lambda: _Queue(certify_together))
-    _ticks: _Queue[ScopedTick, bool] = field(default_factory=lambda: _Queue(_signed))
+    _results: _Queue[UnverifiedSignatures, Certificate] = field(default_factory=lambda: _Queue(certify_batch))
+    _ticks: _Queue[ScopedTick, bool] = field(default_factory=lambda: _Queue(_verify_ticks))
 
     async def certify(
         self,
@@ -98,7 +98,7 @@ class SharedChecks:
     ) -> AnyCertificate | BadSignatures:
         """Run `certify_or_blame`, batching the BN254 verification with other concurrent calls."""
         if isinstance(table, OperatorTable):
-            certificate = await self._results.checked((table, message_hash, signatures), backend)
+            certificate = await self._results.verify((table, message_hash, signatures), backend)
             if certificate is not None:
                 return certificate
         return await asyncio.to_thread(
@@ -107,7 +107,7 @@ class SharedChecks:
 
     async def are_signed(self, ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend) -> bool:
         """Verify the ticks' signatures. A single tick is batched with ticks of other phases."""
-        if len(ticks) == 1 and await self._ticks.checked((ticks[0], scope), backend):
+        if len(ticks) == 1 and await self._ticks.verify((ticks[0], scope), backend):
             return True
         entropy = secrets.token_bytes(COEFFICIENT_BYTES * len(ticks))
         return await asyncio.to_thread(are_signed, ticks, scope, backend, entropy)

@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-MOST_BYTES = 64 * 1024 * 1024
+MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 """The maximum response size. An aggregator's largest responses (64 phases, hundreds of operators) are a few MB."""
 
 
@@ -82,8 +82,8 @@ async def _fetch(request: Request, silence_s: float, most_s: float, any_status: 
             body = bytearray()
             async for chunk in response.content.iter_any():
                 body += chunk
-                if len(body) > MOST_BYTES:
-                    raise OSError(f"the response is larger than {MOST_BYTES >> 20} MiB")
+                if len(body) > MAX_RESPONSE_BYTES:
+                    raise OSError(f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
             return bytes(body)
     except TimeoutError:
         raise TimeoutError("the response timed out") from None

@@ -12,34 +12,34 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class TimeLimits:
+class SharedTimeouts:
     """Applies timeouts to futures using one shared timer. Use it from a single event loop."""
 
-    _ends: dict[asyncio.Future[Any], float] = field(default_factory=dict)
-    _next_look: float = inf
+    _deadlines: dict[asyncio.Future[Any], float] = field(default_factory=dict)
+    _next_check_at: float = inf
     """When the timer next fires. This is never later than the earliest deadline."""
 
     async def wait(self, future: asyncio.Future[T], limit_s: float) -> T:
         """Wait for the future and return its result. Raises TimeoutError after `limit_s` seconds."""
-        self._ends[future] = deadline = asyncio.get_running_loop().time() + limit_s
-        if deadline < self._next_look:
-            self._look_at(deadline)
+        self._deadlines[future] = deadline = asyncio.get_running_loop().time() + limit_s
+        if deadline < self._next_check_at:
+            self._schedule_check(deadline)
         try:
             return await future
         finally:
-            del self._ends[future]
+            del self._deadlines[future]
 
-    def _look_at(self, when: float) -> None:
-        self._next_look = when
-        asyncio.get_running_loop().call_at(when, self._look, when)
+    def _schedule_check(self, when: float) -> None:
+        self._next_check_at = when
+        asyncio.get_running_loop().call_at(when, self._expire_overdue, when)
 
-    def _look(self, scheduled_at: float) -> None:
-        if scheduled_at != self._next_look:
+    def _expire_overdue(self, scheduled_at: float) -> None:
+        if scheduled_at != self._next_check_at:
             return  # This timer was superseded by an earlier one.
         now = asyncio.get_running_loop().time()
-        for future, deadline in self._ends.items():
+        for future, deadline in self._deadlines.items():
             if deadline <= now and not future.done():
                 future.set_exception(TimeoutError())
-        self._next_look = inf
-        if waiting := [deadline for future, deadline in self._ends.items() if not future.done()]:
-            self._look_at(min(waiting))
+        self._next_check_at = inf
+        if waiting := [deadline for future, deadline in self._deadlines.items() if not future.done()]:
+            self._schedule_check(min(waiting))

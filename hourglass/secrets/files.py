@@ -30,7 +30,7 @@ HEADER_VALUE = re.compile(r"[^\x00-\x08\x0a-\x1f\x7f]+")
 """The value of an HTTP header (RFC 9110, 5.5 and 5.6.2)."""
 
 
-def read_sealed(path: Path) -> bytes:
+def read_key_file(path: Path) -> bytes:
     """Read an encrypted key file, such as a keystore. Raises ConfigError(KEY_UNUSABLE), which names only the path."""
     try:
         with path.open("rb") as file:
@@ -42,12 +42,12 @@ def read_sealed(path: Path) -> bytes:
     return data
 
 
-def read_open(path: Path) -> str:
+def read_plaintext_secret(path: Path) -> str:
     """Read a plaintext secret, such as a password or API key, strip whitespace, and register it for redaction.
 
-    Raises ConfigError(KEY_UNUSABLE) like `read_sealed`.
+    Raises ConfigError(KEY_UNUSABLE) like `read_key_file`.
     """
-    text = text_in(path, read_sealed(path))
+    text = decode_secret_text(path, read_key_file(path))
     KNOWN.remember(str(path), secrets_in_credential(text))
     return text
 
@@ -61,7 +61,7 @@ def remember_file(path: Path) -> None:
     """Register the contents of a secret file that other code reads. Read errors are left for that code to report."""
     with suppress(ConfigError, OSError):
         if path.is_file():  # reading a pipe would use up its content
-            read_open(path)
+            read_plaintext_secret(path)
 
 
 def remember_environment(setting: str, environment: Mapping[str, str]) -> None:
@@ -72,10 +72,10 @@ def remember_environment(setting: str, environment: Mapping[str, str]) -> None:
             remember_file(Path(os.path.expanduser(environment[name])))
 
 
-def text_in(path: Path, data: bytes) -> str:
+def decode_secret_text(path: Path, data: bytes) -> str:
     """Decode file contents that were already read (a pipe can be read only once). Raises ConfigError(KEY_UNUSABLE)."""
     try:
-        return decoded(data).strip()
+        return decode_text(data).strip()
     except ValueError as error:
         raise ConfigError(Reason.KEY_UNUSABLE, f"{path}: {error}.") from None
 
@@ -98,10 +98,10 @@ def read_password(file: Path | None, variable: str | None) -> str:
 def _read(file: Path | None, variable: str | None) -> str:
     """Read a secret from a variable or a file, stripping whitespace and byte order marks in both cases."""
     if variable is not None:
-        text = _taken(variable).strip("\ufeff").strip()
+        text = _pop_environment_variable(variable).strip("\ufeff").strip()
         KNOWN.remember(variable, secrets_in_credential(text))
         return text
-    return "" if file is None else read_open(file)
+    return "" if file is None else read_plaintext_secret(file)
 
 
 def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
@@ -123,7 +123,7 @@ def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
 
 
 @cache
-def _taken(variable: str) -> str:
+def _pop_environment_variable(variable: str) -> str:
     # Remove the variable so that child processes do not inherit it. The cache serves other keys with this password.
     try:
         return os.environ.pop(variable)
@@ -158,7 +158,7 @@ def client_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> s
     return context
 
 
-def share_as(path: Path, like: Path, but: int = 0) -> None:
+def copy_permissions(path: Path, like: Path, but: int = 0) -> None:
     """Give a secret file the ownership and permissions of `like`, except for the permission bits in `but`.
 
     Raises ConfigError(KEY_UNUSABLE) if the current user may not change the ownership.
@@ -178,12 +178,12 @@ def share_as(path: Path, like: Path, but: int = 0) -> None:
     path.chmod(mode)
 
 
-def is_exposed(path: Path) -> bool:
+def is_world_accessible(path: Path) -> bool:
     """Return True if the file is world-readable or world-writable. Group access is allowed, as supervisors use it."""
     return POSIX and bool(path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH))
 
 
-def decoded(data: bytes) -> str:
+def decode_text(data: bytes) -> str:
     """Decode UTF-8, or UTF-16 with a byte order mark (as PowerShell writes), and strip the byte order mark.
 
     Raises ValueError with the line number but none of the content.

@@ -14,7 +14,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN
 
-GONE = "…"
+REDACTED = "…"
 LOOKAHEAD = 16 * 1024
 """How far past a truncation point to search for the rest of a secret. Longer secrets are also registered by line."""
 KEPT_AT_EACH_END = 2_048
@@ -33,7 +33,7 @@ AUTHORIZATION = re.compile(
     r"\b(bearer\s+|(?:basic|token|digest|apikey)\s+(?=\S*(?:[0-9=]|(?-i:[a-z][A-Z]))))[^\s'\",;]+",
     re.IGNORECASE,
 )
-NAMED = re.compile(
+NAMED_CREDENTIAL = re.compile(
     r"""((?:(?:api|access|secret|private|auth|signing|client|session|subscription)[_-]?key(?:[_-]?id)?
     |(?:token|secret|password|passwd|passphrase|pwd|credentials?|authorization|cookie|signature|mnemonic)
     |\b(?:key|sig|auth|pass)(?==))
@@ -50,7 +50,7 @@ TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]
 def redact(text: str) -> str:
     """Replace each known secret in the text with an ellipsis."""
     spans = KNOWN.spans(text)
-    return _replaced(text, spans) if spans else text
+    return _replace_spans(text, spans) if spans else text
 
 
 def truncate(text: str, limit: int) -> str:
@@ -85,12 +85,12 @@ def require_no_secret(result: bytes, inputs: Iterable[bytes] = ()) -> bytes:
     return result
 
 
-def _replaced(text: str, spans: list[tuple[int, int]]) -> str:
+def _replace_spans(text: str, spans: list[tuple[int, int]]) -> str:
     kept, position = [], 0
     for start, end in spans:
         kept.append(text[position:start])
         position = end
-    return GONE.join([*kept, text[position:]])
+    return REDACTED.join([*kept, text[position:]])
 
 
 def without_secrets(text: str) -> str:
@@ -99,40 +99,38 @@ def without_secrets(text: str) -> str:
     if len(text) > 2 * KEPT_AT_EACH_END:
         # Drop the word at the cut: it could be the tail of a URL, which no pattern would recognize.
         _partial, _, end = text[-KEPT_AT_EACH_END:].partition(" ")
-        text = f"{text[:KEPT_AT_EACH_END]} {GONE} {end}"
-    text = URL.sub(_bare, text)
-    text = QUERY.sub(f"?{GONE}", text)
-    text = NAMED.sub(rf"\1{GONE}", text)
-    text = AUTHORIZATION.sub(rf"\1{GONE}", text)
-    return TOKEN.sub(GONE, text)
+        text = f"{text[:KEPT_AT_EACH_END]} {REDACTED} {end}"
+    text = URL.sub(_redact_url, text)
+    text = QUERY.sub(f"?{REDACTED}", text)
+    text = NAMED_CREDENTIAL.sub(rf"\1{REDACTED}", text)
+    text = AUTHORIZATION.sub(rf"\1{REDACTED}", text)
+    return TOKEN.sub(REDACTED, text)
 
 
-def _bare(url: re.Match[str]) -> str:
+def _redact_url(url: re.Match[str]) -> str:
     scheme, rest = url.groups()
-    authority, path = _split(rest)
+    authority, path = _split_authority(rest)
     credentials, at, host = authority.rpartition("@")
-    if at and not _is_place(host):
-        return f"{scheme}://{GONE}"
-    if not at and not _is_place(authority):
+    if at and not _is_host(host):
+        return f"{scheme}://{REDACTED}"
+    if not at and not _is_host(authority):
         # The URL is truncated inside its credentials, or the credentials contain an unencoded slash.
         host = rest.rpartition("@")[2].partition("/")[0] if "@" in rest else ""
-        return f"{scheme}://{GONE}@{host}" if _is_place(host) and host else f"{scheme}://{GONE}"
+        return f"{scheme}://{REDACTED}@{host}" if _is_host(host) and host else f"{scheme}://{REDACTED}"
     path, query, _ = path.partition("?")
     path, fragment, _ = path.partition("#")
-    segments = (segment if PLAIN_SEGMENT.fullmatch(segment) else GONE for segment in path.split("/"))
-    shown = f"{GONE}@{host}" if credentials else host
-    return (
-        f"{scheme}://{shown}{'/'.join(segments)}{f'?{GONE}' if query else ''}{f'#{GONE}' if fragment else ''}"
-    )
+    segments = (segment if PLAIN_SEGMENT.fullmatch(segment) else REDACTED for segment in path.split("/"))
+    shown = f"{REDACTED}@{host}" if credentials else host
+    return f"{scheme}://{shown}{'/'.join(segments)}{f'?{REDACTED}' if query else ''}{f'#{REDACTED}' if fragment else ''}"
 
 
-def _split(rest: str) -> tuple[str, str]:
+def _split_authority(rest: str) -> tuple[str, str]:
     """Split a URL without its scheme into the authority and the remainder."""
     end = next((index for index, character in enumerate(rest) if character in "/?#"), len(rest))
     return rest[:end], rest[end:]
 
 
-def _is_place(text: str) -> bool:
+def _is_host(text: str) -> bool:
     """Return True if the text is a host with an optional port."""
     host = HOST.match(text)
     # Allow trailing punctuation from the surrounding message, as in `…example.com:` or `…example.com),`.

@@ -8,7 +8,7 @@ from threading import Timer
 
 from hourglass.common.logger import Logger
 
-SOON_S = 1.5
+WARN_AFTER_S = 1.5
 """Delay before the warning. Keystores with standard parameters take up to a second."""
 CAUSE = "its scrypt or PBKDF2 parameters are expensive, which protects its password"
 ADVICE = "Run `hourglass keys import` to write a keystore with standard parameters."
@@ -16,7 +16,7 @@ ADVICE = "Run `hourglass keys import` to write a keystore with standard paramete
 log = Logger()
 
 
-def _tell(file: Path) -> None:
+def _print_warning(file: Path) -> None:
     # Use repr, because the file name may contain control characters.
     sys.stderr.write(f"Opening {str(file)!r} takes long: {CAUSE}. {ADVICE}\n")
     sys.stderr.flush()
@@ -26,18 +26,18 @@ def _log(file: Path) -> None:
     log.warning("opening a keystore takes long", file=str(file), cause=CAUSE, advice=ADVICE)
 
 
-_say: list[Callable[[Path], None]] = [_tell]
+_warning_handler: list[Callable[[Path], None]] = [_print_warning]
 
 
 def log_slow_keystores() -> None:
     """Send the warning to the structured log instead of stderr. Nodes call this once at startup."""
-    _say[:] = [_log]
+    _warning_handler[:] = [_log]
 
 
 @contextmanager
-def opening(file: Path) -> Iterator[None]:
+def warn_if_slow(file: Path) -> Iterator[None]:
     """Warn if the block, which decrypts the keystore, takes too long. Works in any thread."""
-    timer = Timer(SOON_S, lambda: _say[0](file))
+    timer = Timer(WARN_AFTER_S, lambda: _warning_handler[0](file))
     timer.daemon = True
     timer.start()
     try:

@@ -55,7 +55,7 @@ class StrictModel(BaseModel):
         return _in_seconds(value) if (info.field_name or "").endswith(SECONDS_SUFFIX) else value
 
 
-def at_home(path: str) -> str:
+def expand_home(path: str) -> str:
     """Expand a leading `~` to the home folder. Raises ValueError if there is no home folder."""
     found = os.path.expanduser(path)
     if found.startswith("~"):
@@ -63,7 +63,7 @@ def at_home(path: str) -> str:
     return found
 
 
-def written_address(text: str) -> str:
+def normalize_address(text: str) -> str:
     """Return the address in checksummed form. Raises ValueError if it is malformed or fails its EIP-55 checksum."""
     try:
         return str(Address.parse(text))
@@ -71,5 +71,5 @@ def written_address(text: str) -> str:
         raise ValueError("invalid checksum (EIP-55); copy the address again") from None
 
 
-FilePath = Annotated[Path, AfterValidator(lambda path: Path(at_home(str(path))))]
-WrittenAddress = Annotated[str, AfterValidator(written_address)]
+FilePath = Annotated[Path, AfterValidator(lambda path: Path(expand_home(str(path))))]
+ChecksummedAddress = Annotated[str, AfterValidator(normalize_address)]

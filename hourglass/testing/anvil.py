@@ -22,16 +22,16 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.errors import ConfigError
-from hourglass.project.trusted_files import require_own
+from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
-from hourglass.testing.development_chain import ANSWER_S, DevelopmentChain
-from hourglass.testing.process_group import end_process, group_of_this_process
+from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
+from hourglass.testing.process_group import child_process_group, stop_process
 
 DEFAULT_CHAIN_ID = 31_337
 START_TIMEOUT_S = 60.0
-LISTENING = "Listening on "
+LISTENING_PREFIX = "Listening on "
 KEY_HEX_LENGTH = 66
-LAST_LINES = 20
+ERROR_TAIL_LINES = 20
 
 
 @dataclass(slots=True)
@@ -63,15 +63,15 @@ class Anvil(DevelopmentChain):
             arguments += ["--timestamp", str(genesis_timestamp)]
         if ipc is not None:
             arguments += ["--ipc", str(ipc)]
-        process = await _Process.begin(tuple(arguments), "--port", str(port or 0))
+        process = await _Process.start(tuple(arguments), "--port", str(port or 0))
         async with AsyncExitStack() as stack:
-            stack.push_async_callback(process.end)
-            rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", ANSWER_S))
+            stack.push_async_callback(process.stop)
+            rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", RPC_TIMEOUT_S))
             anvil = cls(rpc.url, chain_id, process.accounts, rpc, process)
             # Disable per-request logging, since the output is discarded.
             await anvil.request("anvil_setLoggingEnabled", False)
             # `up` may have replaced the process by the time the context exits.
-            stack.push_async_callback(lambda: anvil._process.end())
+            stack.push_async_callback(lambda: anvil._process.stop())
             yield anvil
 
     @property
@@ -86,7 +86,7 @@ class Anvil(DevelopmentChain):
         await self.mine()
         dumped = bytes.fromhex((await self.request("anvil_dumpState"))[2:])
         await asyncio.to_thread(lambda: state.write_bytes(gzip.decompress(dumped)))
-        await self._process.end()
+        await self._process.stop()
 
     async def up(self, state: Path) -> None:
         """Restart anvil from a saved state file. The restored blocks can no longer be reorged.
@@ -94,7 +94,7 @@ class Anvil(DevelopmentChain):
         Raises ConfigError if anvil does not start.
         """
         port = self._process.address.rpartition(":")[2]
-        self._process = await _Process.begin(
+        self._process = await _Process.start(
             self._process.arguments, "--port", port, "--load-state", str(state)
         )
 
@@ -110,29 +110,29 @@ class _Process:
     drain: asyncio.Task[None]
 
     @classmethod
-    async def begin(cls, arguments: tuple[str, ...], *extra_arguments: str) -> "_Process":
+    async def start(cls, arguments: tuple[str, ...], *extra_arguments: str) -> "_Process":
         handle = await asyncio.create_subprocess_exec(
             *arguments,
             *extra_arguments,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
-            process_group=group_of_this_process(),
+            process_group=child_process_group(),
         )
         assert handle.stdout is not None
         try:
-            address, accounts = await _until_listening(handle.stdout)
+            address, accounts = await _wait_until_listening(handle.stdout)
         except BaseException:
-            await end_process(handle)
+            await stop_process(handle)
             raise
         return cls(arguments, handle, address, accounts, asyncio.create_task(_drain(handle.stdout)))
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         self.drain.cancel()
-        await end_process(self.handle)
+        await stop_process(self.handle)
 
 
-async def _until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Account, ...]]:
+async def _wait_until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Account, ...]]:
     """Parse anvil's startup output and return its listen address and development accounts."""
     lines: list[str] = []
     secrets: list[bytes] = []
@@ -140,13 +140,13 @@ async def _until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Acc
         async with asyncio.timeout(START_TIMEOUT_S):
             while line := (await output.readline()).decode("utf-8", errors="replace"):
                 lines.append(line)
-                if line.startswith(LISTENING):
+                if line.startswith(LISTENING_PREFIX):
                     accounts = tuple(Account(address_of(secret), secret) for secret in secrets)
-                    return line.removeprefix(LISTENING).strip(), accounts
+                    return line.removeprefix(LISTENING_PREFIX).strip(), accounts
                 word = line.split()[-1] if line.split() else ""
                 if word.startswith("0x") and len(word) == KEY_HEX_LENGTH:
                     secrets.append(bytes.fromhex(word[2:]))
-    raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-LAST_LINES:])}")
+    raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
 
 
 async def _drain(output: asyncio.StreamReader) -> None:
@@ -163,16 +163,18 @@ def find_anvil() -> str:
     user.
     """
     configured = os.environ.get("HOURGLASS_ANVIL")
-    return configured or next(_from_npm(), None) or shutil.which("anvil") or cached_anvil()
+    return configured or next(_find_in_node_modules(), None) or shutil.which("anvil") or cached_anvil()
 
 
-def _from_npm() -> Iterator[str]:
+def _find_in_node_modules() -> Iterator[str]:
     package = Path(__file__)
     for start in (Path.cwd(), package.parent):
         for folder in (start, *start.parents):
             for found in sorted(folder.glob("node_modules/@foundry-rs/anvil-*/bin/anvil")):
                 installed = package if package.is_relative_to(folder) else None
-                require_own((folder / "node_modules", found), allow=folder / "node_modules", beside=installed)
+                require_trusted_owner(
+                    (folder / "node_modules", found), allow=folder / "node_modules", beside=installed
+                )
                 yield str(found)
 
 
@@ -188,12 +190,12 @@ INTEGRITY = {
     "ykHJmFOGdBR8+9smOKBm9ZZDCCCkLQctiHOAddLvmYx9mPeBDMfq6jP51hKYsO5MG8ClPLSlWe+JpiXPjoXgBQ==",
 }
 """The npm integrity hashes of the pinned anvil version, as in package-lock.json."""
-MACHINES = {"x86_64": "amd64", "aarch64": "arm64"}
+NPM_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 """Maps `platform.machine()` values to the architecture names in anvil's npm packages."""
 NPM_CI = ("ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund")
-LAST_WORDS = 1_000
+ERROR_TAIL_CHARS = 1_000
 """The number of trailing characters of npm's error output to show."""
-OTHERWISE = "or install anvil yourself, and put it on PATH or set HOURGLASS_ANVIL"
+MANUAL_INSTALL_HINT = "or install anvil yourself, and put it on PATH or set HOURGLASS_ANVIL"
 
 
 def cached_anvil() -> str:
@@ -205,12 +207,12 @@ def cached_anvil() -> str:
     binary = folder / f"anvil-{VERSION}"
     if binary.exists():
         return str(binary)
-    package = _package()
+    package = _npm_package_name()
     npm = shutil.which("npm")
     if npm is None:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, {OTHERWISE}.",
+            f"Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, {MANUAL_INSTALL_HINT}.",
         )
     sys.stderr.write(
         f"Installing anvil {VERSION}, the local chain, with npm into {folder}. This is done once.\n"
@@ -225,7 +227,7 @@ def cached_anvil() -> str:
 
 
 def _install(npm: str, package: str, project: Path) -> None:
-    for name, content in _project(package).items():
+    for name, content in _npm_project_files(package).items():
         (project / name).write_text(json.dumps(content), "utf-8")
     done = subprocess.run(
         [npm, *NPM_CI], cwd=project, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
@@ -233,11 +235,11 @@ def _install(npm: str, package: str, project: Path) -> None:
     if done.returncode:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"npm can't install anvil: {done.stderr.strip()[-LAST_WORDS:]}\nFix that, {OTHERWISE}.",
+            f"npm can't install anvil: {done.stderr.strip()[-ERROR_TAIL_CHARS:]}\nFix that, {MANUAL_INSTALL_HINT}.",
         )
 
 
-def _project(package: str) -> dict[str, Any]:
+def _npm_project_files(package: str) -> dict[str, Any]:
     """Return the project files for `npm ci`. The files name no registry, so npm uses the user's configured registry."""
     manifest = {"name": "hourglass-local-chain", "dependencies": {package: VERSION}}
     pinned = {"version": VERSION, "integrity": INTEGRITY[package]}
@@ -245,10 +247,10 @@ def _project(package: str) -> dict[str, Any]:
     return {"package.json": manifest, "package-lock.json": manifest | lock}
 
 
-def _package() -> str:
+def _npm_package_name() -> str:
     """The npm package for this platform."""
     machine = platform.machine()
-    package = f"@foundry-rs/anvil-{sys.platform}-{MACHINES.get(machine, machine)}"
+    package = f"@foundry-rs/anvil-{sys.platform}-{NPM_ARCHITECTURES.get(machine, machine)}"
     if package not in INTEGRITY:
         raise ConfigError(
             Reason.INVALID_CONFIG,

@@ -57,7 +57,7 @@ WEIGHTS = (10, 20, 30, 40, 50)
 SET, OTHER_SET, NO_SET = 1, 2, 3
 """Two operator sets with a table, and one without."""
 FOREIGN_AVS = Address(b"\xfa" * 20)
-HOME, OTHER, FOREIGN = (
+MAIN_SET_ID, OTHER_SET_ID, FOREIGN_SET_ID = (
     OperatorSetId(LOCAL_AVS, SET),
     OperatorSetId(LOCAL_AVS, OTHER_SET),
     OperatorSetId(FOREIGN_AVS, SET),
@@ -76,19 +76,19 @@ class OperatorSetMember:
 
 
 MEMBERS: Mapping[OperatorSetId, tuple[OperatorSetMember, ...]] = {
-    HOME: tuple(
+    MAIN_SET_ID: tuple(
         OperatorSetMember(operator, key, (weight,))
         for operator, key, weight in zip(OPERATORS, KEYS, WEIGHTS, strict=True)
     ),
-    OTHER: (OperatorSetMember(OPERATORS[0], SecretKey(8_000), (1,)),),
-    FOREIGN: (
+    OTHER_SET_ID: (OperatorSetMember(OPERATORS[0], SecretKey(8_000), (1,)),),
+    FOREIGN_SET_ID: (
         OperatorSetMember(OPERATORS[1], SecretKey(9_001), (3, 7)),
         OperatorSetMember(OPERATORS[2], SecretKey(9_002), (1, 9)),
     ),
 }
 """The members of each operator set, with their keys. The foreign AVS's set has two stake weight types."""
 FIRST, SECOND = PhaseIndex(0), PhaseIndex(1)
-STRANGER = Account(address_of(b"\x21" * 32), b"\x21" * 32)
+THIRD_PARTY = Account(address_of(b"\x21" * 32), b"\x21" * 32)
 ROUND_0 = Round(0)
 TIMEOUT_S = 600
 
@@ -101,7 +101,7 @@ class ChainUnderTest:
     admin: Account
     avs: Address
     advance: Callable[[int], Awaitable[None]]
-    hold_blocks: Callable[[], Awaitable[None]]
+    disable_automine: Callable[[], Awaitable[None]]
     mine: Callable[[], Awaitable[None]]
     reorg: Callable[[int], Awaitable[None]]
     """Replaces the given number of latest blocks with empty blocks."""
@@ -114,18 +114,20 @@ class ChainUnderTest:
         """Simulate and send a transaction, then wait for the receipt. The admin is the default sender."""
         return await TransactionSender(self.chain, account or self.admin, timeout_s=10).send(call)
 
-    async def registered(
+    async def register_workflow(
         self, definition: WorkflowDefinition, triggers: tuple[Address, ...] = ()
     ) -> WorkflowId:
         """Register a workflow with these trigger sources."""
         sender = TransactionSender(self.chain, self.admin, timeout_s=10)
         return (await register(sender, definition, triggers)).event.workflow_id
 
-    async def started(self, definition: WorkflowDefinition, payload: bytes = b"payload") -> ExecutionId:
+    async def register_and_execute(
+        self, definition: WorkflowDefinition, payload: bytes = b"payload"
+    ) -> ExecutionId:
         """Register a workflow, and start an execution."""
-        return await self.executed(await self.registered(definition), payload)
+        return await self.execute(await self.register_workflow(definition), payload)
 
-    async def executed(
+    async def execute(
         self, workflow: WorkflowId, payload: bytes = b"payload", account: Account | None = None
     ) -> ExecutionId:
         """Start an execution."""
@@ -147,7 +149,7 @@ class ChainUnderTest:
         """
         view = await self.view(execution, phase)
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
-        return certified(self.chain, execution, phase, result, view, table, signers, round)
+        return build_submission(self.chain, execution, phase, result, view, table, signers, round)
 
     async def view(self, execution: ExecutionId, phase: PhaseIndex) -> PhaseView:
         """Return the on-chain state of a phase, which must exist."""
@@ -156,7 +158,7 @@ class ChainUnderTest:
         return found
 
 
-def certified(
+def build_submission(
     chain: Chain,
     execution: ExecutionId,
     phase: PhaseIndex,
@@ -178,7 +180,7 @@ def certified(
     return SubmitPhaseResult(execution, phase, round, result, certificate)
 
 
-def rows(
+def operator_rows(
     operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]] | None = None
 ) -> tuple[Operator, ...]:
     """Return an operator set's members as operator table rows, optionally with different weights."""
@@ -206,9 +208,9 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
     """Yield a `ChainUnderTest` backed by the in-memory fake."""
     admin = Account(address_of(b"\x11" * 32), b"\x11" * 32)
     settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
-    ledger = kind(settings, (STRANGER.address,))
+    ledger = kind(settings, (THIRD_PARTY.address,))
     for operator_set in MEMBERS:
-        ledger.publish_table(operator_set, rows(operator_set))
+        ledger.publish_table(operator_set, operator_rows(operator_set))
 
     async def advance(seconds: int) -> None:
         ledger.advance(seconds)
@@ -225,7 +227,7 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
     async def publish(
         operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int
     ) -> None:
-        ledger.publish_table(operator_set, rows(operator_set, weights), staleness_s)
+        ledger.publish_table(operator_set, operator_rows(operator_set, weights), staleness_s)
 
     async def log(topics: Sequence[bytes], data: bytes) -> Address:
         emitter = Address(b"\xee" * 20)

@@ -21,16 +21,16 @@ class DeliveredResult:
     """The complete struct that a real consumer contract would receive."""
 
 
-Act = Callable[[DeliveredResult], object]
+ConsumerCallback = Callable[[DeliveredResult], object]
 
 
 @dataclass(slots=True)
 class StubConsumer:
     """Mock consumer that calls a function once per result. If the function raises, the delivery is retried."""
 
-    act: Act
+    callback: ConsumerCallback
     phases: Sequence[Phase[Any]]
-    _taken: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
+    _processed: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
     """The results already passed to the function. Consumer code also runs in simulated calls, and tests should not see
     those repeats.
     """
@@ -38,17 +38,19 @@ class StubConsumer:
     def judge(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
         """Pass a new result to the function. Raises ConsumerReverted if the function raises."""
         result_key = certified.execution_id, certified.phase_index
-        if result_key in self._taken:
+        if result_key in self._processed:
             return
         value = self.phases[certified.phase_index].result_type.decode(certified.result)
         try:
-            self.act(DeliveredResult(value, certified))
+            self.callback(DeliveredResult(value, certified))
         except Exception as error:
-            raise ConsumerReverted.saying(f"{type(error).__name__}: {error}") from error
-        self._taken.add(result_key)
+            raise ConsumerReverted.with_message(f"{type(error).__name__}: {error}") from error
+        self._processed.add(result_key)
 
 
-def consumers_of(workflow: Workflow, functions: Mapping[Address | str, Act]) -> dict[Address, MemoryConsumer]:
+def build_mock_consumers(
+    workflow: Workflow, functions: Mapping[Address | str, ConsumerCallback]
+) -> dict[Address, MemoryConsumer]:
     """Build a mock consumer for each of the workflow's `deliver_to` addresses.
 
     A consumer without a function accepts every result. Raises ValueError if an address is not a `deliver_to` target, or

@@ -17,11 +17,11 @@ from typing import Any
 
 from hourglass.workflow.abi_signatures import SELECTOR_BYTES, FunctionSignature, event, function, matches
 from hourglass.workflow.chain_reads import ContractError, SeenEvent
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, address_in
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
 
-Plays = int | Mapping[str, Any]
+ContractSpec = int | Mapping[str, Any]
 """The specification of a mock: either return values and events keyed by signature, or an account's balance in wei."""
-BALANCE = "balance"
+BALANCE_KEY = "balance"
 """The key that sets a mock contract's ether balance."""
 
 
@@ -55,14 +55,14 @@ class StubContract:
                 value = value(*parsed_function.arguments(data))
             except Exception as error:
                 raise ContractError(f"the call reverted: {error}") from error
-        return parsed_function.given(value)
+        return parsed_function.encode_return_data(value)
 
 
-def contracts_of(specs: Mapping[Address | str, Plays]) -> dict[Address, StubContract]:
+def build_mock_contracts(specs: Mapping[Address | str, ContractSpec]) -> dict[Address, StubContract]:
     """Build mock contracts from their specifications. Raises ValueError for an invalid function, event or value."""
     contracts: dict[Address, StubContract] = {}
     for address, spec in specs.items():
-        contract = StubContract(address_in(address))
+        contract = StubContract(to_address(address))
         contracts[contract.address] = contract
         if isinstance(spec, int):
             contract.balance = spec
@@ -73,9 +73,9 @@ def contracts_of(specs: Mapping[Address | str, Plays]) -> dict[Address, StubCont
                     f"the mock function for {signature!r} must be synchronous: write it as `def`, not `async "
                     "def`"
                 )
-            if signature == BALANCE:
+            if signature == BALANCE_KEY:
                 contract.balance = value
-            elif (parsed_function := function(signature)).gives is not None:
+            elif (parsed_function := function(signature)).output_types is not None:
                 contract.functions[parsed_function.selector] = parsed_function, value
                 if not callable(value):
                     contract.call(parsed_function.selector)
@@ -83,12 +83,13 @@ def contracts_of(specs: Mapping[Address | str, Plays]) -> dict[Address, StubCont
                 # A signature without return types is treated as an event, since handlers have no reason to read such a
                 # function.
                 contract.logs += [
-                    Log(*event(signature).log(arguments)) for arguments in _listed(signature, value)
+                    Log(*event(signature).log(arguments))
+                    for arguments in _require_event_list(signature, value)
                 ]
     return contracts
 
 
-def _listed(signature: str, value: Any) -> Iterable[Sequence[Any]]:
+def _require_event_list(signature: str, value: Any) -> Iterable[Sequence[Any]]:
     if not isinstance(value, list | tuple) or not all(
         isinstance(arguments, list | tuple) for arguments in value
     ):

@@ -35,10 +35,10 @@ PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
 """EVM instructions."""
 RECEIPT_TIMEOUT_S = 120.0
 RECEIPT_POLL_S = 0.003
-SEND_AGAIN_S = 1.0
+RESEND_INTERVAL_S = 1.0
 
 
-SetName = int | OperatorSetId
+OperatorSetRef = int | OperatorSetId
 """An operator set ID, or just the number of an operator set of `LOCAL_AVS`."""
 
 
@@ -50,12 +50,12 @@ class OperatorRegistration:
     """
 
     address: Address
-    keys: SecretKey | Mapping[SetName, SecretKey]
-    weights: Mapping[SetName, tuple[int, ...]]
-    ecdsa_keys: Mapping[SetName, Address] = field(default_factory=dict)
+    keys: SecretKey | Mapping[OperatorSetRef, SecretKey]
+    weights: Mapping[OperatorSetRef, tuple[int, ...]]
+    ecdsa_keys: Mapping[OperatorSetRef, Address] = field(default_factory=dict)
     """The operator's ECDSA signing addresses, by operator set."""
 
-    def key(self, operator_set_ref: SetName) -> SecretKey:
+    def key(self, operator_set_ref: OperatorSetRef) -> SecretKey:
         """The operator's key in this set."""
         return self.keys if isinstance(self.keys, SecretKey) else self.keys[operator_set_ref]
 
@@ -91,7 +91,7 @@ class Deployment:
             "schedules": str(self.schedules),
         }
 
-    def identified(self, operator_set_ref: SetName) -> OperatorSetId:
+    def operator_set_id(self, operator_set_ref: OperatorSetRef) -> OperatorSetId:
         """Resolve an operator set number to a full `OperatorSetId`."""
         return (
             operator_set_ref
@@ -113,7 +113,7 @@ async def deploy_local(
     vault, which is free until `setSchedule`. Raises ChainError(TRANSACTION_REVERTED) with the failed step.
     """
     admin = chain.accounts[0]
-    script = await DeploymentScript.by(chain, admin)
+    script = await DeploymentScript.for_account(chain, admin)
 
     table = script.deploy("OperatorTable", str(admin.address))
     conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
@@ -157,7 +157,7 @@ def _publish_tables(
 ) -> None:
     sets = sorted(
         {
-            identified(operator_set_ref)
+            local_operator_set_id(operator_set_ref)
             for registration in registrations
             for operator_set_ref in registration.weights
             if operator_set_ref not in registration.ecdsa_keys
@@ -174,7 +174,7 @@ def _publish_tables(
                 table,
                 registration.address,
                 registration.key(operator_set_ref),
-                identified(operator_set_ref),
+                local_operator_set_id(operator_set_ref),
                 weights,
             )
     for operator_set in sets:
@@ -192,7 +192,7 @@ def _publish_ecdsa_tables(
     for registration in registrations:
         for operator_set_ref, key in registration.ecdsa_keys.items():
             row = (str(registration.address), str(key), list(registration.weights[operator_set_ref]))
-            rows.setdefault(identified(operator_set_ref), []).append(row)
+            rows.setdefault(local_operator_set_id(operator_set_ref), []).append(row)
     for operator_set, members in sorted(rows.items()):
         which_set = _as_tuple(operator_set)
         script.call(ECDSA_TABLE, table, SETUP_GAS, "configureOperatorSet", which_set, max_staleness_s)
@@ -200,7 +200,7 @@ def _publish_ecdsa_tables(
         script.call(ECDSA_TABLE, table, gas, "publishTable", which_set, members)
 
 
-def identified(operator_set_ref: SetName) -> OperatorSetId:
+def local_operator_set_id(operator_set_ref: OperatorSetRef) -> OperatorSetId:
     """Resolve an operator set number to a full `OperatorSetId` of `LOCAL_AVS`."""
     return (
         operator_set_ref
@@ -253,7 +253,10 @@ async def republish(
     ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     await chain.increase_time(1)
-    script, operator_set_ref = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
+    script, operator_set_ref = (
+        await DeploymentScript.for_account(chain, deployment.admin),
+        _as_tuple(operator_set),
+    )
     table = deployment.operator_table
     script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", operator_set_ref, max_staleness_s)
     for operator, row in weights.items():
@@ -271,7 +274,10 @@ async def replace_key(
     key: SecretKey,
 ) -> None:
     """Register another BLS key for an operator, with a weight of 1, and publish the set's table."""
-    script, operator_set_ref = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
+    script, operator_set_ref = (
+        await DeploymentScript.for_account(chain, deployment.admin),
+        _as_tuple(operator_set),
+    )
     table = deployment.operator_table
     script.call(TABLE, table, SETUP_GAS, "deregisterOperator", operator_set_ref, str(operator))
     _register(script, table, operator, key, operator_set, (1,))
@@ -290,7 +296,7 @@ async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes
         code += bytes([PUSH32]) + topic
     code += bytes([PUSH1, len(data), PUSH1, 0, LOG0 + len(topics), PUSH1, 0, PUSH1, 0, RETURN])
     admin = chain.accounts[0]
-    script = await DeploymentScript.by(chain, admin)
+    script = await DeploymentScript.for_account(chain, admin)
     emitter = script.create("a contract that logs", code, SETUP_GAS)
     await script.run()
     return emitter
@@ -304,7 +310,7 @@ class DeploymentScript:
     admin: Account
     nonce: int
     prices: StoragePrices
-    most_gas: int = 0
+    max_gas_limit: int = 0
     """The highest gas limit of any step."""
     steps: list[tuple[str, str]] = field(default_factory=list)
     """Each step's name and raw transaction."""
@@ -330,44 +336,44 @@ class DeploymentScript:
         raw = signed_transaction(transaction, self.admin.secret)
         self.steps.append((name, f"0x{raw.hex()}"))
         self.nonce += 1
-        self.most_gas = max(self.most_gas, gas)
+        self.max_gas_limit = max(self.max_gas_limit, gas)
 
     @classmethod
-    async def by(cls, chain: DevelopmentChain, admin: Account) -> "DeploymentScript":
+    async def for_account(cls, chain: DevelopmentChain, admin: Account) -> "DeploymentScript":
         """Create an empty script that starts at the account's next nonce."""
         nonce = await chain.request("eth_getTransactionCount", str(admin.address), "latest")
         return cls(chain, admin, int(nonce, 16), await read_storage_prices(chain.rpc))
 
     async def run(self) -> None:
         """Send all transactions, and check that each succeeds."""
-        if self.prices.is_apart:
-            await self._enlarge_blocks()
+        if self.prices.is_metered_separately:
+            await self._raise_block_gas_limit()
         # anvil occasionally loses a transaction that arrives while another is being mined, so send them one by one
         # under automine. With interval mining, send them together, or each would wait for its own block.
         if await self.chain.request("anvil_getAutomine"):
             for step in self.steps:
-                await self._see_through([step])
+                await self._send_and_confirm([step])
         else:
-            await self._see_through(self.steps)
+            await self._send_and_confirm(self.steps)
 
-    async def _enlarge_blocks(self) -> None:
+    async def _raise_block_gas_limit(self) -> None:
         """Raise the block gas limit if necessary: where storing code is expensive, large contracts exceed anvil's
         default.
         """
         head = await self.chain.request("eth_getBlockByNumber", "latest", False)
-        if int(head["gasLimit"], 16) < self.most_gas:
-            await self.chain.request("evm_setBlockGasLimit", hex(2 * self.most_gas))
+        if int(head["gasLimit"], 16) < self.max_gas_limit:
+            await self.chain.request("evm_setBlockGasLimit", hex(2 * self.max_gas_limit))
 
-    async def _see_through(self, steps: Sequence[tuple[str, str]]) -> None:
+    async def _send_and_confirm(self, steps: Sequence[tuple[str, str]]) -> None:
         sent = [(name, raw, await self.chain.request("eth_sendRawTransaction", raw)) for name, raw in steps]
         async with asyncio.timeout(RECEIPT_TIMEOUT_S):
             for name, raw, tx_hash in sent:
-                if (await self._mined(raw, tx_hash))["status"] != "0x1":
+                if (await self._wait_for_receipt(raw, tx_hash))["status"] != "0x1":
                     raise ChainError(Reason.TRANSACTION_REVERTED, f"{name} ({tx_hash}) failed.")
 
-    async def _mined(self, raw: str, tx_hash: str) -> dict[str, str]:
+    async def _wait_for_receipt(self, raw: str, tx_hash: str) -> dict[str, str]:
         clock = asyncio.get_running_loop().time
-        send_again_at = clock() + SEND_AGAIN_S
+        send_again_at = clock() + RESEND_INTERVAL_S
         while True:
             found: dict[str, str] | None = await self.chain.request("eth_getTransactionReceipt", tx_hash)
             if found is not None:
@@ -376,5 +382,5 @@ class DeploymentScript:
                 # Resend in case anvil lost the transaction. anvil rejects a duplicate that is still in its mempool.
                 with suppress(ChainError):
                     await self.chain.request("eth_sendRawTransaction", raw)
-                send_again_at = clock() + SEND_AGAIN_S
+                send_again_at = clock() + RESEND_INTERVAL_S
             await asyncio.sleep(RECEIPT_POLL_S)

@@ -11,17 +11,17 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, w
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ADMIN_WEI = 10_000 * 10**18
 START_TIMEOUT_S = 60.0
-ANSWER_S = 60.0
+RPC_TIMEOUT_S = 60.0
 """The RPC request timeout. It is generous because anvil shares the machine with other tests."""
 POLL_S = 0.2
-MINED_MEANWHILE = 16
+REORG_MARGIN_BLOCKS = 16
 """An upper bound on the number of blocks that anvil mines while a reorg is in progress."""
 
 
@@ -32,20 +32,20 @@ class DevelopmentChain:
     rpc_url: str
     chain_id: int
     accounts: tuple[Account, ...]
-    rpc: Requests
+    rpc: RpcConnection
     block_s: float = field(default=0, init=False)
     """The block time in seconds. 0 means that each transaction is mined immediately."""
 
     @classmethod
     @asynccontextmanager
-    async def at(cls, rpc_url: str) -> AsyncIterator["DevelopmentChain"]:
+    async def connect(cls, rpc_url: str) -> AsyncIterator["DevelopmentChain"]:
         """Connect to a running or starting anvil, and create a funded admin account.
 
         Raises ChainError if the endpoint does not respond in time or is not anvil.
         """
         from hourglass.chain.endpoints.http import open_rpc
 
-        async with open_rpc(rpc_url, ANSWER_S) as rpc:
+        async with open_rpc(rpc_url, RPC_TIMEOUT_S) as rpc:
             retrying = AsyncRetrying(
                 retry=retry_if_exception_type(ChainError),
                 stop=stop_after_delay(START_TIMEOUT_S),
@@ -131,17 +131,17 @@ class DevelopmentChain:
         replaced.
         """
         await self.request("anvil_reorg", depth, [])
-        while gap_depth := await self._blocks_from_tear(depth):
+        while gap_depth := await self._depth_of_gap(depth):
             depth = max(depth, gap_depth)
             # anvil rejects the reorg if the chain has grown so much that the reorg would start from the missing block.
             with suppress(ChainError):
                 await self.request("anvil_reorg", gap_depth, [])
 
-    async def _blocks_from_tear(self, depth: int) -> int:
+    async def _depth_of_gap(self, depth: int) -> int:
         """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if there is none."""
         head = int(await self.request("eth_blockNumber"), 16)
         parent: str | None = None
-        for number in range(max(0, head - depth - MINED_MEANWHILE), head + 1):
+        for number in range(max(0, head - depth - REORG_MARGIN_BLOCKS), head + 1):
             block = await self.request("eth_getBlockByNumber", hex(number), False)
             if block is None or parent not in (None, block["parentHash"]):
                 return head - number + 1
@@ -153,13 +153,13 @@ class DevelopmentChain:
         await self.request("anvil_setBalance", str(address), hex(wei))
 
 
-LOOK_S = 0.25
-MANY = 4
+MINING_POLL_S = 0.25
+BATCH_THRESHOLD_BLOCKS = 4
 """The number of new blocks per poll at which mining switches from automine to batches."""
-QUIET_LOOKS = 4
+MAX_IDLE_POLLS = 4
 """The number of polls without a new block after which an empty block is mined to advance the chain's clock."""
-STEP_S = 0.05
-IDLE_STEPS = 10
+BATCH_INTERVAL_S = 0.05
+MAX_IDLE_BATCHES = 10
 """The number of batch intervals without a transaction after which automine is restored."""
 
 
@@ -171,21 +171,23 @@ async def keep_mining(chain: DevelopmentChain) -> None:
     """
     last, quiet = await _head(chain), 0
     while True:
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped the chain for a while
             head = await _head(chain)
             quiet = quiet + 1 if head == last else 0
-            if (head - last >= MANY or quiet >= QUIET_LOOKS) and await chain.request("anvil_getAutomine"):
-                await (chain.mine() if quiet else _mine_in_steps(chain))
+            if (head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS) and await chain.request(
+                "anvil_getAutomine"
+            ):
+                await (chain.mine() if quiet else _mine_in_batches(chain))
                 head, quiet = await _head(chain), 0
             last = head
 
 
-async def _mine_in_steps(chain: DevelopmentChain) -> None:
+async def _mine_in_batches(chain: DevelopmentChain) -> None:
     await chain.set_automine(False)
     idle = 0
-    while idle < IDLE_STEPS:
-        await asyncio.sleep(STEP_S)
+    while idle < MAX_IDLE_BATCHES:
+        await asyncio.sleep(BATCH_INTERVAL_S)
         waiting = await chain.request("txpool_status")
         if int(waiting["pending"], 16):
             await chain.mine()

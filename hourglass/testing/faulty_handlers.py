@@ -11,24 +11,24 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 
 
-def faulty(workflow: Workflow) -> Workflow:
+def make_faulty(workflow: Workflow) -> Workflow:
     """Make the workflow's handlers faulty, and return the workflow."""
     for phase in workflow.phases:
         # Changed in place, since phases refer to each other as objects.
-        object.__setattr__(phase, "handler", _spoiled(phase))
+        object.__setattr__(phase, "handler", _faulty_handler(phase))
     return workflow
 
 
-def _spoiled(phase: Phase[Any]) -> Handler[Any]:
+def _faulty_handler(phase: Phase[Any]) -> Handler[Any]:
     honest = phase.handler
 
     async def handler(ctx: Context) -> Any:
-        return _other(await honest(ctx))
+        return _corrupt(await honest(ctx))
 
     return handler
 
 
-def _other(value: Any) -> Any:
+def _corrupt(value: Any) -> Any:
     """Return a corrupted value of the same type. Values of unsupported types are returned unchanged."""
     match value:
         case bool():

@@ -20,7 +20,7 @@ import traceback
 from dataclasses import asdict, dataclass, field
 from typing import NoReturn
 
-CODE = (
+PRELOADED_MODULES = (
     "agent.config",
     "agent.node",
     "agent.performers.opening",
@@ -49,7 +49,7 @@ CODE = (
     "pydantic.type_adapter",
 )
 """The modules to preload. A node imports any module that is missing from this list on demand."""
-CONTRACTS = (
+PRELOADED_CONTRACTS = (
     "WorkflowStateMachine",
     "OperatorTable",
     "EcdsaOperatorTable",
@@ -76,35 +76,35 @@ class NodeLaunch:
     folder: str
     """The working directory."""
 
-    def line(self) -> bytes:
+    def to_json_line(self) -> bytes:
         """Serialize the request as one line of JSON for the fork server."""
         return json.dumps(asdict(self)).encode() + b"\n"
 
 
 @dataclass(slots=True)
-class Template:
+class ForkServer:
     """Forks nodes, and reports their exit codes."""
 
     asked: socket.socket
-    wakened: socket.socket
+    wakeup_socket: socket.socket
     """A socket that becomes readable when a child process exits."""
-    ends: dict[int, int] = field(default_factory=dict)
+    exit_code_fds: dict[int, int] = field(default_factory=dict)
     """The descriptor for each node's exit code, by process id."""
 
-    def work(self) -> None:
+    def serve(self) -> None:
         """Serve requests until the socket closes."""
         with selectors.DefaultSelector() as selector:
             selector.register(self.asked, selectors.EVENT_READ)
-            selector.register(self.wakened, selectors.EVENT_READ)
+            selector.register(self.wakeup_socket, selectors.EVENT_READ)
             while True:
                 ready = {key.fileobj for key, _ in selector.select()}
-                if self.wakened in ready:
-                    self.wakened.recv(CHUNK_BYTES)
-                if self.asked in ready and not self._answer():
+                if self.wakeup_socket in ready:
+                    self.wakeup_socket.recv(CHUNK_BYTES)
+                if self.asked in ready and not self._handle_request():
                     return
-                self._tell_ends()
+                self._report_exit_codes()
 
-    def _answer(self) -> bool:
+    def _handle_request(self) -> bool:
         """Handle one fork request. Return False if the socket has closed."""
         line, descriptors, _, _ = socket.recv_fds(self.asked, CHUNK_BYTES, DESCRIPTORS)
         while line and not line.endswith(b"\n"):
@@ -115,21 +115,21 @@ class Template:
         if (pid := os.fork()) == 0:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for descriptor in (end, *self.ends.values()):
+            for descriptor in (end, *self.exit_code_fds.values()):
                 os.close(descriptor)
             self.asked.close()
-            _become(NodeLaunch(**json.loads(line)), output, log)
+            _run_node(NodeLaunch(**json.loads(line)), output, log)
         os.close(output)
         os.close(log)
-        self.ends[pid] = end
+        self.exit_code_fds[pid] = end
         self.asked.sendall(b"%d\n" % pid)
         return True
 
-    def _tell_ends(self) -> None:
-        for pid in list(self.ends):
+    def _report_exit_codes(self) -> None:
+        for pid in list(self.exit_code_fds):
             ended, status = os.waitpid(pid, os.WNOHANG)
             if ended:
-                with open(self.ends.pop(pid), "wb", closefd=True) as end:
+                with open(self.exit_code_fds.pop(pid), "wb", closefd=True) as end:
                     end.write(b"%d" % os.waitstatus_to_exitcode(status))
 
 
@@ -137,7 +137,7 @@ def main() -> None:
     """Load the code, then serve standard input."""
     # Freeze the preloaded objects, so that garbage collection does not touch them and forks keep sharing their memory.
     gc.disable()
-    _read()
+    _preload()
     gc.freeze()
     gc.enable()
     wakeup_socket, wake = socket.socketpair()
@@ -145,16 +145,16 @@ def main() -> None:
     signal.set_wakeup_fd(wake.fileno())
     signal.signal(signal.SIGCHLD, lambda *_: None)
     with socket.socket(fileno=os.dup(sys.stdin.fileno())) as request_socket:
-        Template(request_socket, wakeup_socket).work()
+        ForkServer(request_socket, wakeup_socket).serve()
     # A normal exit would free everything that was loaded, which takes half a second.
     os._exit(0)
 
 
-def _read() -> None:
+def _preload() -> None:
     """Load everything that all nodes have in common."""
-    for module in CODE:
+    for module in PRELOADED_MODULES:
         importlib.import_module(module)
-    from aggregator.console.rendering import prepare
+    from aggregator.console.rendering import precompile_templates
     from hourglass.bls.signatures import default_backend
     from hourglass.chain.codec import load_contract
     from hourglass.keystores.encryption import IV_BYTES, aes
@@ -162,12 +162,12 @@ def _read() -> None:
     default_backend()
     # The cipher's library is loaded at its first use.
     aes(bytes(IV_BYTES), bytes(IV_BYTES), b"")
-    prepare()
-    for name in CONTRACTS:
+    precompile_templates()
+    for name in PRELOADED_CONTRACTS:
         load_contract(name)
 
 
-def _become(launch: NodeLaunch, output: int, log: int) -> NoReturn:
+def _run_node(launch: NodeLaunch, output: int, log: int) -> NoReturn:
     """Run the `hourglass` command in the forked child, then exit.
 
     The node stays in the fork server's process group and is killed with that group.

@@ -13,26 +13,26 @@ from dataclasses import dataclass, field
 from typing import BinaryIO
 
 from hourglass.testing.fork_server import NodeLaunch
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
-_ONE_AT_A_TIME = threading.Lock()
+_LOCK = threading.Lock()
 
 
 @dataclass(slots=True)
-class _Template:
+class _ForkServerClient:
     """Client for the fork server subprocess. Each process runs at most one fork server."""
 
     process: subprocess.Popen[bytes]
     asked: socket.socket
 
     @classmethod
-    def start(cls) -> "_Template":
+    def start(cls) -> "_ForkServerClient":
         client_socket, server_socket = socket.socketpair()
         # `-P` keeps the working directory off the import path, so that local files cannot shadow modules.
         command = [sys.executable, "-P", "-m", "hourglass.testing.fork_server"]
         try:
             with server_socket:
-                group = group_of_this_process()
+                group = child_process_group()
                 template = cls(
                     subprocess.Popen(command, stdin=server_socket.fileno(), process_group=group),
                     client_socket,
@@ -40,10 +40,10 @@ class _Template:
         except BaseException:
             client_socket.close()
             raise
-        atexit.register(template.end)
+        atexit.register(template.stop)
         return template
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Stop the fork server. Nodes that were already forked keep running until the current process exits."""
         self.asked.close()
         self.process.wait()
@@ -52,32 +52,32 @@ class _Template:
         """Fork a node and return its process ID. Blocks for up to a second while the fork server starts. Raises
         OSError.
         """
-        socket.send_fds(self.asked, [launch.line()], descriptors)
+        socket.send_fds(self.asked, [launch.to_json_line()], descriptors)
         response = self.asked.recv(32)
         if not response:
             raise ChildProcessError(f"the fork server exited with code {self.process.wait()}")
         return int(response)
 
 
-_TEMPLATES: list[_Template] = []
+_FORK_SERVERS: list[_ForkServerClient] = []
 """The running fork server, if any."""
 
 
 def preload() -> None:
     """Start the fork server early, so that the node code is loaded before the first node is needed."""
-    with _ONE_AT_A_TIME:
-        _template()
+    with _LOCK:
+        _ensure_fork_server()
 
 
-def _template() -> _Template:
-    if not _TEMPLATES or _TEMPLATES[-1].process.poll() is not None:
-        _TEMPLATES[:] = [_Template.start()]
-    return _TEMPLATES[-1]
+def _ensure_fork_server() -> _ForkServerClient:
+    if not _FORK_SERVERS or _FORK_SERVERS[-1].process.poll() is not None:
+        _FORK_SERVERS[:] = [_ForkServerClient.start()]
+    return _FORK_SERVERS[-1]
 
 
 def _fork(launch: NodeLaunch, descriptors: list[int]) -> int:
-    with _ONE_AT_A_TIME:
-        return _template().fork(launch, descriptors)
+    with _LOCK:
+        return _ensure_fork_server().fork(launch, descriptors)
 
 
 @dataclass(slots=True)
@@ -110,10 +110,10 @@ class ForkedNode:
             lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(output, "rb", 0)
         )
         node = cls(pid, reader, transport)
-        loop.add_reader(end, node._end, end)
+        loop.add_reader(end, node._on_exit, end)
         return node
 
-    def _end(self, descriptor: int) -> None:
+    def _on_exit(self, descriptor: int) -> None:
         asyncio.get_running_loop().remove_reader(descriptor)
         self.returncode = int(os.read(descriptor, 32) or -signal.SIGKILL)
         os.close(descriptor)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from hourglass.testing.contract_answers import Plays, StubChain, contracts_of
+from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     StakeWeight,
     Tick,
-    address_in,
+    to_address,
 )
 from hourglass.workflow.reducers import Weighed
 
@@ -30,7 +30,7 @@ def context_for(
     tick: int = 0,
     trigger_data: bytes | None = None,
     operator: bytes = bytes(20),
-    chain: Mapping[Address | str, Plays] | None = None,
+    chain: Mapping[Address | str, ContractSpec] | None = None,
     block: int = 1,
     time: int = 0,
     awaited: SeenEvent | None = None,
@@ -103,11 +103,11 @@ def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
         ValueError: The arguments do not match the signature.
     """
     topics, data = abi_signatures.event(event).log(arguments)
-    return SeenEvent(address_in(emitter), topics, data, BlockNumber(1), 0, bytes(WORD_BYTES))
+    return SeenEvent(to_address(emitter), topics, data, BlockNumber(1), 0, bytes(WORD_BYTES))
 
 
-def _reader(chain: Mapping[Address | str, Plays], block: BlockNumber, time: ChainTime) -> ChainReader:
-    return ChainReader(block, time, StubChain(contracts_of(chain), block))
+def _reader(chain: Mapping[Address | str, ContractSpec], block: BlockNumber, time: ChainTime) -> ChainReader:
+    return ChainReader(block, time, StubChain(build_mock_contracts(chain), block))
 
 
 def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:

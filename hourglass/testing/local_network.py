@@ -14,10 +14,10 @@ from typing import Any, Literal
 
 from hourglass.chain.calls import Account
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
-from hourglass.testing.deployment import Deployment, SetName, deploy_local, identified
+from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
 from hourglass.testing.development_chain import keep_mining
 from hourglass.testing.forked_nodes import preload
-from hourglass.testing.nats_server import COMMANDS, NatsServer, bus_settings, free_port, secured_server
+from hourglass.testing.nats_server import CLI_BUS_USER, NatsServer, bus_settings, free_port, secured_server
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.testing.second_chain import SecondChain, second_chain
@@ -26,7 +26,7 @@ from hourglass.workflow.identifiers import Address
 from messages.subjects import agent_consumer, aggregator_consumer
 
 POLL_INTERVAL_S = 0.05
-ONLY_SET: tuple[SetName, ...] = (1,)
+DEFAULT_OPERATOR_SETS: tuple[OperatorSetRef, ...] = (1,)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class OperatorPlan:
     """One operator of a local network."""
 
     name: str
-    weight: int | Mapping[SetName, int]
+    weight: int | Mapping[OperatorSetRef, int]
     """The operator's stake: one weight for all operator sets, or a weight per operator set."""
     workflows: tuple[str, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -42,7 +42,7 @@ class OperatorPlan:
     performer: Mapping[str, Any] | None = None
     """The gRPC performer, as in the agent's settings."""
 
-    def stakes(self, operator_sets: Sequence[SetName]) -> dict[SetName, int]:
+    def stakes(self, operator_sets: Sequence[OperatorSetRef]) -> dict[OperatorSetRef, int]:
         """The stake by operator set."""
         weights = (
             self.weight if isinstance(self.weight, Mapping) else dict.fromkeys(operator_sets, self.weight)
@@ -57,11 +57,11 @@ class NetworkPlan:
     """The configuration of a local network."""
 
     operators: tuple[OperatorPlan, ...]
-    operator_sets: tuple[SetName, ...] = ONLY_SET
+    operator_sets: tuple[OperatorSetRef, ...] = DEFAULT_OPERATOR_SETS
     aggregators: int = 1
-    ecdsa_sets: tuple[SetName, ...] = ()
+    ecdsa_sets: tuple[OperatorSetRef, ...] = ()
     """The operator sets that sign with ECDSA."""
-    tasks: Mapping[SetName, TaskTerms] = field(default_factory=dict)
+    tasks: Mapping[OperatorSetRef, TaskTerms] = field(default_factory=dict)
     """The operator sets that also run TaskMailbox tasks. If empty, no TaskMailbox is deployed."""
     pace: Mapping[str, float] = field(default_factory=dict)
     chain_id: int = DEFAULT_CHAIN_ID
@@ -115,7 +115,7 @@ class LocalNetwork:
     @property
     def api_url(self) -> str:
         """The URL of the first aggregator's status API."""
-        return f"http://127.0.0.1:{self.aggregators[0].process.announced}"
+        return f"http://127.0.0.1:{self.aggregators[0].process.ready_text}"
 
     def name_of(self, address: str) -> str:
         """An operator's name by address."""
@@ -152,11 +152,11 @@ async def start_local(
             for operator in plan.operators
         ]
         aggregators = [new_account() for _ in range(plan.aggregators)]
-        bus_folder = NodeFolder.make(folder, "nats").written_in
+        bus_folder = NodeFolder.make(folder, "nats").local_path
         socket = folder / "chain.ipc" if plan.endpoint == "ipc" else None
         nats, anvil, _ = await asyncio.gather(
             stack.enter_async_context(
-                await _bus(
+                await _bus_server(
                     plan, bus_folder, operator_secrets, [aggregator.address for aggregator in aggregators]
                 )
             ),
@@ -181,7 +181,7 @@ async def start_local(
         )
         if plan.tasks:
             terms = {
-                network.deployment.identified(operator_set): task_terms
+                network.deployment.operator_set_id(operator_set): task_terms
                 for operator_set, task_terms in plan.tasks.items()
             }
             network.mailbox = await deploy_mailbox(anvil, network.deployment, terms)
@@ -199,9 +199,9 @@ async def start_local(
         stack.callback(mining.cancel)
         stack.push_async_callback(_stop, network)
         for operator, keys in zip(plan.operators, operator_secrets, strict=True):
-            network.agents.append(_agent(network, plan, operator, keys))
+            network.agents.append(_build_agent(network, plan, operator, keys))
         for number, account in enumerate(aggregators):
-            network.aggregators.append(_aggregator(network, plan, number, account))
+            network.aggregators.append(_build_aggregator(network, plan, number, account))
         if prepare is not None:
             await prepare(network)
         async with asyncio.TaskGroup() as group:
@@ -218,7 +218,7 @@ async def start_local(
         yield network
 
 
-async def _bus(
+async def _bus_server(
     plan: NetworkPlan,
     folder: Path,
     operator_secrets: Sequence[OperatorSecrets],
@@ -226,7 +226,9 @@ async def _bus(
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    operators = {keys.account.address: tuple(map(identified, keys.stakes)) for keys in operator_secrets}
+    operators = {
+        keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets
+    }
     return secured_server(folder, plan.bus_port or await free_port(), operators, aggregators)
 
 
@@ -241,27 +243,27 @@ async def _stop(network: LocalNetwork) -> None:
             group.create_task(node.process.stop(at_once=True))
 
 
-def _agent(
+def _build_agent(
     network: LocalNetwork, network_plan: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets
 ) -> LocalNode:
     folder = NodeFolder.make(network.folder, plan.name)
     settings = {
         "chain": _chain_settings(network),
         "bus": bus_settings(network.nats, agent_consumer(keys.account.address)),
-        "journal": str(folder.found_in / "journal.sqlite"),
+        "journal": str(folder.node_path / "journal.sqlite"),
         "workflows": list(plan.workflows),
         "reload": network_plan.reload,
         "environment": dict(plan.environment),
     } | keys.write(folder, network.deployment)
-    settings |= _tracing(network_plan, plan.name)
+    settings |= _tracing_settings(network_plan, plan.name)
     if plan.performer is not None:
         settings["performer"] = dict(plan.performer)
     if network.second is not None:
-        settings["chains"] = [network.second.watched()]
-    return LocalNode(plan.name, keys.account, _process(folder, plan.name, "agent", settings))
+        settings["chains"] = [network.second.agent_settings()]
+    return LocalNode(plan.name, keys.account, _build_node_process(folder, plan.name, "agent", settings))
 
 
-def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: Account) -> LocalNode:
+def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: Account) -> LocalNode:
     name = f"aggregator-{number + 1}"
     folder = NodeFolder.make(network.folder, name)
     settings = {
@@ -275,32 +277,32 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
         "strangers_ether_per_day": None,
         "feeds_of": [str(network.deployment.admin.address)],
         "judge": str(network.deployment.judge),
-    } | _tracing(plan, name)
+    } | _tracing_settings(plan, name)
     if network.second is not None:
         settings["chains"] = [network.second.settings()]
     if plan.tasks:
-        avss = {network.deployment.identified(operator_set).avs for operator_set in plan.tasks}
+        avss = {network.deployment.operator_set_id(operator_set).avs for operator_set in plan.tasks}
         settings["tasks"] = {"avss": [str(avs) for avs in sorted(avss)]}
-    return LocalNode(name, account, _process(folder, name, "aggregator", settings))
+    return LocalNode(name, account, _build_node_process(folder, name, "aggregator", settings))
 
 
-def _tracing(plan: NetworkPlan, name: str) -> dict[str, Any]:
+def _tracing_settings(plan: NetworkPlan, name: str) -> dict[str, Any]:
     """Return a node's tracing settings, with the node's name as the service name."""
     return {} if plan.collector is None else {"tracing": {"endpoint": plan.collector, "service_name": name}}
 
 
-def _process(folder: NodeFolder, name: str, command: str, settings: dict[str, Any]) -> NodeProcess:
+def _build_node_process(folder: NodeFolder, name: str, command: str, settings: dict[str, Any]) -> NodeProcess:
     config = folder.write_settings("config.yaml", settings)
-    return NodeProcess(name, (command, "run", "--config", str(config)), folder.written_in / "log.jsonl")
+    return NodeProcess(name, (command, "run", "--config", str(config)), folder.local_path / "log.jsonl")
 
 
 def _network_settings(network: LocalNetwork, folder: NodeFolder) -> dict[str, Any]:
     return {
         "chain": _chain_settings(network),
         "key": {"file": folder.write_secret("user.key", network.deployment.admin.secret.hex())},
-        "aggregators": [f"http://127.0.0.1:{node.process.announced}" for node in network.aggregators],
+        "aggregators": [f"http://127.0.0.1:{node.process.ready_text}" for node in network.aggregators],
         "chains": [] if network.second is None else [network.second.settings()],
-        "bus": bus_settings(network.nats, COMMANDS),
+        "bus": bus_settings(network.nats, CLI_BUS_USER),
         "judge": str(network.deployment.judge),
         "names": {str(node.account.address): node.name for node in network.agents},
     }

@@ -19,12 +19,12 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
+from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 POLL_S = 0.01
-PACE = {
+FAST_TIMING_CONFIG = {
     "solicit_s": 0.2,
     "turn_s": 0.2,
     "gather_s": 0.02,
@@ -58,7 +58,9 @@ def start_agent(
     tasks: bool,
 ) -> asyncio.Task[None]:
     """Start an operator's agent, which serves this workflow."""
-    config = agent_settings(_chain(network), sets, api={"port": 0}, tracing=_tracing(network))
+    config = agent_settings(
+        _chain_settings(network), sets, api={"port": 0}, tracing=_tracing_settings(network)
+    )
     workflow_hash = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
     performer = DirectPerformer({workflow_hash: workflow})
     handlers = Handlers(performer, config.handler_timeout_s)
@@ -66,7 +68,7 @@ def start_agent(
     mailbox = MemoryMailbox(network.chain) if tasks else None
 
     def on_ready(node: agent_node.AgentNode) -> None:
-        network.agent_nodes[node.me.operator] = node
+        network.agent_nodes[node.identity.operator] = node
 
     connections = Connections(
         network.chain, bus, signer, handlers, mailbox, initiators=MemoryInitiators(network.chain)
@@ -80,12 +82,12 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
         str(operator): f"operator-{number}" for number, operator in enumerate(network.operators, start=1)
     }
     config = aggregator_settings(
-        _chain(network),
+        _chain_settings(network),
         api={"port": 0},
         console={"names": names},
-        pace=PACE,
+        pace=FAST_TIMING_CONFIG,
         tasks={"avss": [str(network.ledger.home.avs)]} if tasks else None,
-        tracing=_tracing(network),
+        tracing=_tracing_settings(network),
     )
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
@@ -101,7 +103,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     )
 
 
-async def end_nodes(network: NodeHost) -> None:
+async def stop_nodes(network: NodeHost) -> None:
     """Cancel all node tasks, and re-raise the first exception with which a node failed."""
     tasks = [*network.aggregators, *network.agents]
     for task in tasks:
@@ -111,9 +113,9 @@ async def end_nodes(network: NodeHost) -> None:
             raise outcome
 
 
-def _chain(network: NodeHost) -> dict[str, object]:
-    return memory_chain(network.chain.chain_id, network.chain.state_machine, POLL_S)
+def _chain_settings(network: NodeHost) -> dict[str, object]:
+    return memory_chain_settings(network.chain.chain_id, network.chain.state_machine, POLL_S)
 
 
-def _tracing(network: NodeHost) -> dict[str, object] | None:
+def _tracing_settings(network: NodeHost) -> dict[str, object] | None:
     return None if network.collector is None else {"endpoint": network.collector}

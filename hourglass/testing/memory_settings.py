@@ -12,10 +12,10 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, StakeWeight
 
-UNUSED = os.devnull
+UNUSED_PATH = os.devnull
 
 
-def memory_chain(
+def memory_chain_settings(
     chain_id: ChainId, state_machine: Address, poll_interval_s: float = 1.0
 ) -> dict[str, object]:
     """The `chain` settings for a chain in memory."""
@@ -36,9 +36,9 @@ def agent_settings(
     defaults = {
         "chain": chain,
         "bus": {},
-        "operator_key": {"file": UNUSED},
-        "bls_key": {"keystore": UNUSED},
-        "journal": UNUSED,
+        "operator_key": {"file": UNUSED_PATH},
+        "bls_key": {"keystore": UNUSED_PATH},
+        "journal": UNUSED_PATH,
         "operator_sets": [
             {"avs": str(operator_set.avs), "number": operator_set.number} for operator_set in sets
         ],
@@ -49,11 +49,11 @@ def agent_settings(
 
 def aggregator_settings(chain: Mapping[str, object], **overrides: object) -> AggregatorConfig:
     """Build the settings of an in-process aggregator. The API is disabled unless `api` is passed."""
-    defaults = {"chain": chain, "bus": {}, "key": {"file": UNUSED}, "api": None}
+    defaults = {"chain": chain, "bus": {}, "key": {"file": UNUSED_PATH}, "api": None}
     return AggregatorConfig.model_validate(defaults | overrides)
 
 
-def members_of(
+def operator_table_rows(
     operator_set: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
 ) -> list[Operator] | list[EcdsaOperator]:
     """Return the operator table rows of the operators that have stake in the operator set."""

@@ -23,13 +23,13 @@ import yaml
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.process_group import end_process, group_of_this_process
+from hourglass.testing.process_group import child_process_group, stop_process
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer, aggregator_consumer
 
 START_TIMEOUT_S = 60.0
-PROBE_S = 0.01
+PROBE_INTERVAL_S = 0.01
 LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
 """The range of test ports. It lies below the ephemeral ports of Linux (from 32,768) and other systems (from 49,152)."""
 _ports = itertools.count(secrets.randbelow(HIGHEST_PORT - LOWEST_PORT))
@@ -103,21 +103,21 @@ class NatsServer:
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                process_group=group_of_this_process(),
+                process_group=child_process_group(),
             )
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                while not await self._listens():
+                while not await self._is_listening():
                     if self.process.returncode is not None:
                         raise ConfigError(
                             Reason.INVALID_CONFIG, f"nats-server: {self.log.read_text()[-1000:]}"
                         )
-                    await asyncio.sleep(PROBE_S)
+                    await asyncio.sleep(PROBE_INTERVAL_S)
         except TimeoutError as error:
             await self.kill()
             raise ConfigError(Reason.INVALID_CONFIG, "nats-server did not start.") from error
 
-    async def _listens(self) -> bool:
+    async def _is_listening(self) -> bool:
         try:
             reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
         except OSError:
@@ -133,7 +133,7 @@ class NatsServer:
     async def stop(self) -> None:
         """Stop the server with SIGTERM, and send SIGKILL if it does not exit in time."""
         if self.process is not None:
-            await end_process(self.process)
+            await stop_process(self.process)
 
     async def kill(self) -> None:
         """Kill the server with SIGKILL."""
@@ -152,9 +152,9 @@ class NatsServer:
             while RELOADED not in (new_output := self.log.read_text()[before:]):
                 if NOT_RELOADED in new_output:
                     raise ConfigError(Reason.INVALID_CONFIG, f"nats-server: {new_output[-1000:]}")
-                await asyncio.sleep(PROBE_S)
+                await asyncio.sleep(PROBE_INTERVAL_S)
 
-    def forget(self) -> None:
+    def delete_store(self) -> None:
         """Delete a stopped server's store: streams, consumers and messages."""
         shutil.rmtree(self.folder / "jetstream", ignore_errors=True)
 
@@ -191,7 +191,7 @@ async def free_port() -> int:
 
 
 HOSTS = ("localhost", "127.0.0.1")
-COMMANDS = "observer-commands"
+CLI_BUS_USER = "observer-commands"
 """The bus user name of CLI commands such as `hourglass why`, `logs` and `operator score`."""
 
 
@@ -202,11 +202,11 @@ def secured_server(
     aggregators: Iterable[Address],
 ) -> AbstractAsyncContextManager[NatsServer]:
     """Start a secured server that authorizes the given operators, the given aggregators and the CLI commands."""
-    let_in(folder, port, operators, aggregators)
+    authorize_nodes(folder, port, operators, aggregators)
     return NatsServer.start(folder, port, secured=True)
 
 
-def let_in(
+def authorize_nodes(
     folder: Path,
     port: int,
     operators: Mapping[Address, tuple[OperatorSetId, ...]],
@@ -226,7 +226,7 @@ def let_in(
     plans |= {
         aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
     }
-    plans[COMMANDS] = observer_access()
+    plans[CLI_BUS_USER] = observer_access()
     members = [BusMember(name, plan) for name, plan in plans.items()]
     write_bus(folder, members, Topology((Server(HOSTS, port),)), datetime.now(UTC))
 

@@ -35,13 +35,13 @@ from hourglass.chain.port import ExecutionView
 from hourglass.chain.registration import register
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.extensions.delivery.contracts.consumers import name_consumers
-from hourglass.extensions.schedules.contracts.calls import creation
+from hourglass.extensions.delivery.contracts.consumers import set_consumers
+from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
-from hourglass.testing.consumers import Act, consumers_of
-from hourglass.testing.contract_answers import Plays, contracts_of
+from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers
+from hourglass.testing.contract_answers import ContractSpec, build_mock_contracts
 from hourglass.testing.fakes.bus import Faults, MemoryHub
-from hourglass.testing.fakes.chain.calls import played_approval
+from hourglass.testing.fakes.chain.calls import mock_approval
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -50,8 +50,8 @@ from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.handlers import logged
-from hourglass.testing.memory_nodes import POLL_S, end_nodes, start_agent, start_aggregator
-from hourglass.testing.memory_settings import members_of
+from hourglass.testing.memory_nodes import POLL_S, start_agent, start_aggregator, stop_nodes
+from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
@@ -68,23 +68,28 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     Tick,
     WorkflowId,
-    address_in,
+    to_address,
 )
 from hourglass.workflow.schedules import Overlap, Schedule
-from hourglass.workflow.starting_event import AwaitedResult, StartingEvent, logged_data, payload_of
+from hourglass.workflow.starting_event import (
+    AwaitedResult,
+    StartingEvent,
+    encode_event_payload,
+    encode_result_log_data,
+)
 from hourglass.workflow.streams import Latest, StreamValue
 from hourglass.workflow.trigger_encoding import decode as decode_condition
-from hourglass.workflow.trigger_rules import watched_data
-from hourglass.workflow.value_codecs import INT, encoded
+from hourglass.workflow.trigger_rules import build_trigger_data
+from hourglass.workflow.value_codecs import INT, encode_by_runtime_type
 from messages.subjects import PHASES, RESPONSES, VERB_OF
 from messages.types import Refusal, TickCertificate
 from messages.wire import Message, decode
 
 T = TypeVar("T")
 WEIGHTS = (400, 250, 150, 120, 80)
-TICK = f"{VERB_OF[TickCertificate]}."
+TICK_SUBJECT_PREFIX = f"{VERB_OF[TickCertificate]}."
 TIMEOUT_S = 30.0
-ONLY_SET = 1
+DEFAULT_OPERATOR_SET = 1
 NO_WORKFLOW = WorkflowId(bytes(WORD_BYTES))
 
 
@@ -144,13 +149,15 @@ class MemoryNetwork:
         name = self.ledger.newest.state.workflows[self.workflow_id].definition.name
         schedules, sender = MemorySchedules(self.chain), TransactionSender(self.chain, ADMIN)
         now, limits = self.ledger.head.timestamp, Limits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
-        await sender.send(creation(SCHEDULES, ADMIN.address, name, schedule, limits, now, UNLIMITED_WEI))
+        await sender.send(
+            build_create_call(SCHEDULES, ADMIN.address, name, schedule, limits, now, UNLIMITED_WEI)
+        )
         previous_execution = None
         while True:
             overview = (await schedules.overview())[-1]
             if overview.next_at is None or overview.next_at > now + span.total_seconds():
                 return
-            self._move_to(overview.next_at)
+            self._advance_clock_to(overview.next_at)
             if schedule.overlap is Overlap.WAIT and previous_execution is not None:
                 await self.ended(previous_execution)
             ready = await schedules.prepare(Occurrence(overview.schedule, overview.next_at), ADMIN.address)
@@ -161,12 +168,12 @@ class MemoryNetwork:
                     previous_execution = logged_event.event.execution_id
                     yield previous_execution
 
-    def _move_to(self, moment: int) -> None:
+    def _advance_clock_to(self, moment: int) -> None:
         """Advance chain time to the given Unix timestamp, keeping the agents' journals fresh."""
         # After hours of inactivity, a journal only permits signing for phases that start after its next heartbeat.
         self.ledger.advance(max(1, moment - 2 - self.ledger.head.timestamp))
         for signer in self._signers:
-            signer.stay_alive(self.ledger.head.timestamp)
+            signer.record_heartbeat(self.ledger.head.timestamp)
         self.ledger.advance(2)
 
     async def execute_after(self, awaited: AwaitedResult, result: object) -> ExecutionId:
@@ -180,7 +187,9 @@ class MemoryNetwork:
             The ID of the new execution.
         """
         event = awaited.event(ADMIN.address, self.chain.state_machine)
-        return await self._execute_for(event.emitter, event.topics, logged_data(encoded(result)))
+        return await self._execute_for(
+            event.emitter, event.topics, encode_result_log_data(encode_by_runtime_type(result))
+        )
 
     async def execute_on(self, emitter: Address | str, event: str, *arguments: Any) -> ExecutionId:
         """Emit a contract event and start an execution for the event, as an event schedule would.
@@ -197,12 +206,14 @@ class MemoryNetwork:
             ValueError: The arguments do not match the signature.
         """
         topics, data = abi_signatures.event(event).log(arguments)
-        return await self._execute_for(address_in(emitter), topics, data)
+        return await self._execute_for(to_address(emitter), topics, data)
 
     async def _execute_for(self, emitter: Address, topics: Sequence[bytes], data: bytes) -> ExecutionId:
         self.ledger.log(emitter, topics, data)
         (log,) = self.ledger.newest.logs
-        return await self.execute(payload_of(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data)))
+        return await self.execute(
+            encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data))
+        )
 
     def log(self, emitter: Address | str, event: str, *arguments: Any) -> None:
         """Emit a contract event in a new block: `network.log(TOKEN, "Paid(address,uint256)", ALICE, 5)`.
@@ -231,7 +242,7 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The execution is still running. The message describes each phase's status.
         """
-        with self._telling(execution, timeout_s):
+        with self._explain_timeout(execution, timeout_s):
             async with asyncio.timeout(timeout_s):
                 while True:
                     view = await self.chain.execution(execution)
@@ -257,9 +268,9 @@ class MemoryNetwork:
         await self.ended(execution, timeout_s)
         # Read the result from the event: the contract stores only the hash of a long result, and an empty result is
         # valid.
-        completed = self._on_chain(execution, phase.index).completed
+        completed = self._phase_state(execution, phase.index).completed
         if completed is None:
-            raise ValueError(f"phase {phase.name!r} has no result. {self._stand(execution)}")
+            raise ValueError(f"phase {phase.name!r} has no result. {self._describe_execution(execution)}")
         return phase.result_type.decode(completed.result)
 
     async def delivered(
@@ -275,18 +286,20 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The result was not delivered in time. The message describes each phase's status.
         """
-        with self._telling(execution, timeout_s):
+        with self._explain_timeout(execution, timeout_s):
             async with asyncio.timeout(timeout_s):
-                while not self._has_arrived(execution, phase.index):
+                while not self._is_delivered(execution, phase.index):
                     await asyncio.sleep(POLL_S)
 
-    def _has_arrived(self, execution: ExecutionId, phase: PhaseIndex) -> bool:
-        deliveries = chained.from_iterable(self.ledger.newest.state.acted.values())
+    def _is_delivered(self, execution: ExecutionId, phase: PhaseIndex) -> bool:
+        deliveries = chained.from_iterable(self.ledger.newest.state.processed_results.values())
         return any(
             (delivery.execution_id, delivery.phase_index) == (execution, phase) for delivery in deliveries
         )
 
-    def create_task(self, payload: bytes, operator_set: int = ONLY_SET, sla_s: int = 120) -> TaskHash:
+    def create_task(
+        self, payload: bytes, operator_set: int = DEFAULT_OPERATOR_SET, sla_s: int = 120
+    ) -> TaskHash:
         """Create a TaskMailbox task.
 
         Args:
@@ -350,14 +363,14 @@ class MemoryNetwork:
             ValueError: The phase has not started.
             RevertedError: The contract reverted, for example because there are too few approvals.
         """
-        started = self._on_chain(execution, phase.index).started
+        started = self._phase_state(execution, phase.index).started
         if started is None:
             raise ValueError(f"phase {phase.name!r} has not started")
         digest = approval_digest(phase_slot(self.chain.chain_id, self.chain.state_machine, started))
-        approvals = {played_approval(digest, approver): approver for approver in map(address_in, approvers)}
+        approvals = {mock_approval(digest, approver): approver for approver in map(to_address, approvers)}
         workflow = self.ledger.newest.state.workflows[self.workflow_id]
         defined = workflow.definition.phases[phase.index]
-        data = watched_data(
+        data = build_trigger_data(
             decode_condition(defined.trigger_condition, defined.dependencies),
             None if value is None else INT.encode(value),
             tuple(approvals),
@@ -392,7 +405,7 @@ class MemoryNetwork:
             execution: The execution ID.
             phase: The phase index.
         """
-        return self._on_chain(execution, phase).status
+        return self._phase_state(execution, phase).status
 
     def attempt(self, execution: ExecutionId, phase: int) -> int:
         """Return how many attempts of a phase have started.
@@ -401,7 +414,7 @@ class MemoryNetwork:
             execution: The execution ID.
             phase: The phase index.
         """
-        started = self._on_chain(execution, phase).started
+        started = self._phase_state(execution, phase).started
         return 0 if started is None else started.attempt
 
     def refusals(self, execution: ExecutionId) -> list[str]:
@@ -413,11 +426,13 @@ class MemoryNetwork:
         Returns:
             One entry per operator and reason code, in no particular order.
         """
-        distinct_refusals = {(refusal.operator, refusal.reason_code) for refusal in self._refused(execution)}
+        distinct_refusals = {
+            (refusal.operator, refusal.reason_code) for refusal in self._refusal_messages(execution)
+        }
         return [code for _, code in distinct_refusals]
 
-    def _refused(self, execution: ExecutionId) -> Iterator[Refusal]:
-        for message in self._published(RESPONSES.name):
+    def _refusal_messages(self, execution: ExecutionId) -> Iterator[Refusal]:
+        for message in self._published_messages(RESPONSES.name):
             if isinstance(message, Refusal) and message.slot.execution_id == execution:
                 yield message
 
@@ -438,7 +453,7 @@ class MemoryNetwork:
             body: dict[str, Any] = await response.json()
         return next((entry for entry in body["phases"] if entry["phase"] == phase), {})
 
-    def _on_chain(self, execution: ExecutionId, phase: int) -> PhaseState:
+    def _phase_state(self, execution: ExecutionId, phase: int) -> PhaseState:
         return self.ledger.newest.state.executions[execution].phase(PhaseIndex(phase))
 
     async def certified(
@@ -458,10 +473,10 @@ class MemoryNetwork:
         Raises:
             TimeoutError: The tick was not certified in time. The message describes each phase's status.
         """
-        with self._telling(execution, timeout_s):
+        with self._explain_timeout(execution, timeout_s):
             async with asyncio.timeout(timeout_s):
                 while True:
-                    for message in self._published(PHASES.name, TICK):
+                    for message in self._published_messages(PHASES.name, TICK_SUBJECT_PREFIX):
                         if (
                             isinstance(message, TickCertificate)
                             and (message.slot.execution_id, message.slot.phase_index) == (execution, phase)
@@ -492,15 +507,15 @@ class MemoryNetwork:
         return value
 
     @contextmanager
-    def _telling(self, execution: ExecutionId, timeout_s: float) -> Iterator[None]:
+    def _explain_timeout(self, execution: ExecutionId, timeout_s: float) -> Iterator[None]:
         try:
             yield
         except TimeoutError as error:
             raise TimeoutError(
-                f"Timed out after {timeout_s:.0f} s. {self._stand(execution)} {CLOCK}"
+                f"Timed out after {timeout_s:.0f} s. {self._describe_execution(execution)} {CLOCK_HINT}"
             ) from error
 
-    def _stand(self, execution: ExecutionId) -> str:
+    def _describe_execution(self, execution: ExecutionId) -> str:
         state = self.ledger.newest.state
         phases = state.workflows[self.workflow_id].definition.phases
         statuses = (node.report.execution_status(execution) for node in self.aggregator_nodes)
@@ -509,9 +524,11 @@ class MemoryNetwork:
             for status in statuses
             for delivery in status.get("deliveries", ())
         }
-        return _stand_of(state.executions[execution], phases, self._refused(execution), failed)
+        return _format_execution_state(
+            state.executions[execution], phases, self._refusal_messages(execution), failed
+        )
 
-    def _published(self, stream: str, verb: str = "") -> Iterator[Message]:
+    def _published_messages(self, stream: str, verb: str = "") -> Iterator[Message]:
         stored_stream = self.hub.streams.get(stream)
         for stored in stored_stream.messages if stored_stream is not None else ():
             # Filter by subject before decoding: a week of ticks is thousands of messages, and callers poll this method.
@@ -531,8 +548,8 @@ async def memory_network(
     ecdsa_sets: Collection[int] = (),
     tasks: bool = False,
     collector: str | None = None,
-    consumers: Mapping[Address | str, Act] | None = None,
-    chain: Mapping[Address | str, Plays] | None = None,
+    consumers: Mapping[Address | str, ConsumerCallback] | None = None,
+    chain: Mapping[Address | str, ContractSpec] | None = None,
 ) -> AsyncIterator[MemoryNetwork]:
     """Run a workflow on an in-memory network for the duration of an `async with` block.
 
@@ -569,14 +586,14 @@ async def memory_network(
     submitters = [new_account() for _ in range(aggregators)]
     settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address)
     ledger = Ledger(settings, tuple(submitter.address for submitter in submitters))
-    used_sets = {OperatorSetId(settings.avs, ONLY_SET)}
+    used_sets = {OperatorSetId(settings.avs, DEFAULT_OPERATOR_SET)}
     if not workflow.has_only_tasks:
         phases = workflow.compile().phases
         used_sets = {
             OperatorSetId(phase.options.avs or settings.avs, phase.operator_set_id) for phase in phases
         }
     sets = {operator_set: (stakes or {}).get(operator_set.number, weights) for operator_set in used_sets}
-    _check_named(
+    _validate_overrides(
         len(weights),
         {operator_set.number: members for operator_set, members in sets.items()},
         stakes or {},
@@ -591,25 +608,25 @@ async def memory_network(
         for index, account in enumerate(operator_accounts)
     ]
     for operator_set, members in sorted(sets.items()):
-        ledger.publish_table(operator_set, members_of(operator_set, members, keys))
-    ledger.contracts = mock_contracts = contracts_of(chain or {})
+        ledger.publish_table(operator_set, operator_table_rows(operator_set, members, keys))
+    ledger.contracts = mock_contracts = build_mock_contracts(chain or {})
     for contract in mock_contracts.values():
         for log in contract.logs:
             ledger.log(contract.address, log.topics, log.data)
     endpoint, workflow_id = MemoryChain(ledger), NO_WORKFLOW
     if not workflow.has_only_tasks:
-        ledger.code.update(consumers_of(workflow, consumers or {}))
-        workflow_id = await _registered(workflow, endpoint)
+        ledger.code.update(build_mock_consumers(workflow, consumers or {}))
+        workflow_id = await _register_workflow(workflow, endpoint)
     hub = MemoryHub(Random(seed), faults or Faults())
     operators = tuple(account.address for account in operator_accounts)
     network = MemoryNetwork(ledger, hub, endpoint, workflow_id, operators, collector=collector)
     async with AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hourglass-")))
-        stack.push_async_callback(end_nodes, network)
+        stack.push_async_callback(stop_nodes, network)
         for index, signing_keys in enumerate(keys):
             signer = Signer(stack.enter_context(Journal.open(folder / f"journal-{index}")), signing_keys)
             # The keys are new, so the empty journal cannot be missing a signature.
-            signer.stay_alive(ledger.head.timestamp)
+            signer.record_heartbeat(ledger.head.timestamp)
             network._signers.append(signer)
             served = (others or {}).get(index, workflow)
             own_sets = (*signing_keys.bls, *signing_keys.ecdsa)
@@ -621,15 +638,15 @@ async def memory_network(
         yield network
 
 
-async def _registered(workflow: Workflow, chain: MemoryChain) -> WorkflowId:
+async def _register_workflow(workflow: Workflow, chain: MemoryChain) -> WorkflowId:
     sender, definition = TransactionSender(chain, ADMIN), workflow.compile()
     registered = (await register(sender, definition)).event.workflow_id
     if definition.consumers:
-        await name_consumers(sender, MemoryDeliveries(chain), registered, definition)
+        await set_consumers(sender, MemoryDeliveries(chain), registered, definition)
     return registered
 
 
-def _check_named(
+def _validate_overrides(
     operators: int,
     sets: Mapping[int, Sequence[int]],
     stakes: Mapping[int, Sequence[int]],
@@ -651,7 +668,7 @@ def _check_named(
             )
 
 
-def _stand_of(
+def _format_execution_state(
     execution: ExecutionState,
     phases: Sequence[PhaseDefinition],
     refusals: Iterable[Refusal],
@@ -679,4 +696,6 @@ def _stand_of(
 UNLIMITED_WEI = 2**63
 ADMIN = Account(address_of(b"\x11" * WORD_BYTES), b"\x11" * WORD_BYTES)
 """The fake chain's admin account, which registers and executes workflows."""
-CLOCK = "The chain's clock does not follow real time: call `network.ledger.advance(seconds)` to advance it."
+CLOCK_HINT = (
+    "The chain's clock does not follow real time: call `network.ledger.advance(seconds)` to advance it."
+)

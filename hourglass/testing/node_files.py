@@ -14,7 +14,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.keystores.bn254 import write_keystore
 from hourglass.secrets.files import write_secret
-from hourglass.testing.deployment import Deployment, OperatorRegistration, SetName
+from hourglass.testing.deployment import Deployment, OperatorRegistration, OperatorSetRef
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId
 
 LIGHT_SCRYPT_N = 2**4
@@ -25,24 +25,24 @@ LIGHT_SCRYPT_N = 2**4
 class NodeFolder:
     """The folder where a node's files are written, and the path where the node finds it."""
 
-    written_in: Path
-    found_in: Path
+    local_path: Path
+    node_path: Path
 
     @classmethod
     def make(cls, parent: Path, name: str, found_in: Path | None = None) -> "NodeFolder":
-        """Create a node's folder. `found_in` is the path as the node sees it, and defaults to the created folder."""
+        """Create a node's folder. `node_path` is the path as the node sees it, and defaults to the created folder."""
         folder = parent / name
         folder.mkdir(exist_ok=True)
         return cls(folder, found_in or folder)
 
     def write_secret(self, name: str, text: str) -> str:
         """Write a file that only its owner can read, and return the path as the node sees it."""
-        write_secret(self.written_in / name, text)
-        return str(self.found_in / name)
+        write_secret(self.local_path / name, text)
+        return str(self.node_path / name)
 
     def write_settings(self, name: str, settings: Mapping[str, Any]) -> Path:
         """Write the settings as YAML."""
-        path = self.written_in / name
+        path = self.local_path / name
         path.write_text(yaml.safe_dump(dict(settings), sort_keys=False), "utf-8")
         return path
 
@@ -52,14 +52,16 @@ class OperatorSecrets:
     """All keys of an operator."""
 
     account: Account
-    stakes: Mapping[SetName, int]
-    bls: Mapping[SetName, SecretKey]
+    stakes: Mapping[OperatorSetRef, int]
+    bls: Mapping[OperatorSetRef, SecretKey]
     """One BLS key per operator set, since a key can be registered only once."""
-    ecdsa: Mapping[SetName, Account]
+    ecdsa: Mapping[OperatorSetRef, Account]
     """One key per operator set that signs with ECDSA."""
 
     @classmethod
-    def generate(cls, stakes: Mapping[SetName, int], ecdsa_sets: Sequence[SetName] = ()) -> "OperatorSecrets":
+    def generate(
+        cls, stakes: Mapping[OperatorSetRef, int], ecdsa_sets: Sequence[OperatorSetRef] = ()
+    ) -> "OperatorSecrets":
         """Generate random keys for the operator sets in `stakes`."""
         bls = {
             operator_set: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
@@ -102,8 +104,8 @@ def new_account() -> Account:
     return Account(address_of(secret), secret)
 
 
-def _operator_set(deployment: Deployment, operator_set: SetName) -> dict[str, Any]:
-    avs, number = deployment.identified(operator_set)
+def _operator_set(deployment: Deployment, operator_set: OperatorSetRef) -> dict[str, Any]:
+    avs, number = deployment.operator_set_id(operator_set)
     return {"avs": str(avs), "number": number}
 
 

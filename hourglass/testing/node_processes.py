@@ -17,10 +17,10 @@ READY_LINE = b"ready"
 READY_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 10.0
 """Seconds to wait between SIGTERM and SIGKILL, the same as Docker's default."""
-SETTINGS = "HOURGLASS_"
+SETTINGS_ENV_PREFIX = "HOURGLASS_"
 """The prefix of variables that override a node's settings."""
-TRACEBACK = "HOURGLASS_TRACEBACK"
-LAST_WORDS = 2_000
+TRACEBACK_ENV_VAR = "HOURGLASS_TRACEBACK"
+LOG_TAIL_CHARS = 2_000
 """The number of trailing log characters to show when a node fails to start."""
 
 
@@ -32,12 +32,12 @@ class NodeProcess:
     arguments: tuple[str, ...]
     log: Path
     process: ForkedNode | None = None
-    announced: str = ""
+    ready_text: str = ""
     """The text that the node printed after `ready`. For an aggregator, this is the API port."""
 
     async def start(self, environment: Mapping[str, str] | None = None) -> None:
         """Start the node and wait for its `ready` line. Raises ConfigError with the node's last output on failure."""
-        launch = NodeLaunch(self.arguments, {**_surroundings(), **(environment or {})}, os.getcwd())
+        launch = NodeLaunch(self.arguments, {**_inherited_environment(), **(environment or {})}, os.getcwd())
         with self.log.open("ab") as log:
             starting = asyncio.create_task(ForkedNode.start(launch, log))
             try:
@@ -51,7 +51,7 @@ class NodeProcess:
             async with asyncio.timeout(READY_TIMEOUT_S):
                 while line := await output.readline():
                     if line.startswith(READY_LINE):
-                        self.announced = line[len(READY_LINE) :].decode().strip()
+                        self.ready_text = line[len(READY_LINE) :].decode().strip()
                         return
         await self.kill()
         raise start_failure(self.name, self.log.read_text("utf-8", errors="replace"))
@@ -101,16 +101,16 @@ def start_failure(name: str, log: str) -> ConfigError:
             return ConfigError(
                 reason, f"{name} did not start: {detail}" if detail else f"{name} did not start."
             )
-    tail = log[-LAST_WORDS:]
-    if len(log) > LAST_WORDS:
+    tail = log[-LOG_TAIL_CHARS:]
+    if len(log) > LOG_TAIL_CHARS:
         tail = tail.partition("\n")[2] or tail
     return ConfigError(Reason.INVALID_CONFIG, f"{name} did not start:\n{tail}")
 
 
-def _surroundings() -> dict[str, str]:
+def _inherited_environment() -> dict[str, str]:
     """Return the current environment without `HOURGLASS_*` overrides, which are meant for the user's own node."""
     return {
         name: value
         for name, value in os.environ.items()
-        if name == TRACEBACK or not name.startswith(SETTINGS)
+        if name == TRACEBACK_ENV_VAR or not name.startswith(SETTINGS_ENV_PREFIX)
     }

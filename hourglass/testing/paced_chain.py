@@ -67,15 +67,17 @@ class PacedChain:
 
     async def head(self) -> Block:
         """Return the head block after the simulated round trip."""
-        return await self._answer("head", lambda: self.header(self.newest))
+        return await self._simulate_request("head", lambda: self.header(self.newest))
 
     async def block(self, number: BlockNumber) -> Block | None:
         """Return the block with the given number, or None if the block is not yet visible."""
-        return await self._answer("block", lambda: self.header(number) if number <= self.newest else None)
+        return await self._simulate_request(
+            "block", lambda: self.header(number) if number <= self.newest else None
+        )
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[PacedEvent, ...]:
         """Return the events in a block range. Raises ChainError if the range exceeds `max_range`."""
-        events = await self._answer("events", lambda: self.events_in(first, last))
+        events = await self._simulate_request("events", lambda: self.events_in(first, last))
         if last - first + 1 > self.max_range:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"The limit is {self.max_range} blocks.")
         return events
@@ -83,14 +85,14 @@ class PacedChain:
     async def events_of(self, block: Block) -> tuple[PacedEvent, ...]:
         """Return the events of the given block. Raises ChainError if the block was reorged out."""
         number = block.number
-        header, events = await self._answer(
+        header, events = await self._simulate_request(
             "events", lambda: (self.header(number), self.events_in(number, number))
         )
         if header != block:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"Block {number} was replaced.")
         return events
 
-    async def _answer(self, method: str, read: Callable[[], T]) -> T:
+    async def _simulate_request(self, method: str, read: Callable[[], T]) -> T:
         self.requests[method] += 1
         await asyncio.sleep(self.round_trip_s / 2)
         response = read()

@@ -13,7 +13,7 @@ from random import Random
 from aiohttp import web
 
 SERIES_CENTS = (499_812, 500_140, 500_455, 500_120, 499_930, 501_015)
-DEAR_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
+HIGH_SERIES_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
 """A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
 NOISE_CENTS = 75
 
@@ -47,7 +47,7 @@ async def serve_prices(
 
 
 async def _serve(port: int) -> None:
-    async with serve_prices(0, DEAR_CENTS, "0.0.0.0", port):
+    async with serve_prices(0, HIGH_SERIES_CENTS, "0.0.0.0", port):
         await asyncio.Event().wait()
 
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 SHELL = "/bin/sh"
-UNTIL_CLOSED = "read -r _; kill -KILL 0"
+WATCHDOG_SCRIPT = "read -r _; kill -KILL 0"
 STOP_TIMEOUT_S = 5.0
 
 
@@ -23,7 +23,7 @@ STOP_TIMEOUT_S = 5.0
 class _Group:
     id: int
     """The id of the group and its shell."""
-    held: int
+    write_fd: int
     """The write end of the pipe. Closing this descriptor kills the group."""
 
     @classmethod
@@ -31,7 +31,7 @@ class _Group:
         read, write_fd = os.pipe()
         try:
             actions = [(os.POSIX_SPAWN_DUP2, read, 0)]
-            command = [SHELL, "-c", UNTIL_CLOSED]
+            command = [SHELL, "-c", WATCHDOG_SCRIPT]
             return cls(
                 os.posix_spawn(SHELL, command, os.environ, file_actions=actions, setpgroup=0), write_fd
             )
@@ -46,26 +46,26 @@ class _Group:
         return os.waitpid(self.id, os.WNOHANG) != (0, 0)
 
     def end(self) -> None:
-        os.close(self.held)
+        os.close(self.write_fd)
         os.waitpid(self.id, 0)
 
 
 _GROUPS: list[_Group] = []
 """This process's group, if one was needed."""
-_ONE_AT_A_TIME = threading.Lock()
+_LOCK = threading.Lock()
 
 
-def group_of_this_process() -> int:
+def child_process_group() -> int:
     """Return the ID of the group for child processes, to pass as `process_group=`. Raises OSError on failure."""
-    with _ONE_AT_A_TIME:
+    with _LOCK:
         if _GROUPS and _GROUPS[-1].has_ended():
-            os.close(_GROUPS.pop().held)
+            os.close(_GROUPS.pop().write_fd)
         if not _GROUPS:
             _GROUPS.append(_Group.start())
         return _GROUPS[-1].id
 
 
-async def end_process(process: asyncio.subprocess.Process) -> None:
+async def stop_process(process: asyncio.subprocess.Process) -> None:
     """Stop a process with SIGTERM, and send SIGKILL if it does not exit in time."""
     if process.returncode is None:
         with suppress(ProcessLookupError):
@@ -78,19 +78,17 @@ async def end_process(process: asyncio.subprocess.Process) -> None:
             await process.wait()
 
 
-def _end() -> None:
+def _kill_groups() -> None:
     while _GROUPS:
         _GROUPS.pop().end()
 
 
-def _let_go() -> None:
+def _release_after_fork() -> None:
     """Close the inherited pipe in a forked child, which could otherwise keep the group alive after the parent exits."""
     while _GROUPS:
-        os.close(_GROUPS.pop().held)
-    _ONE_AT_A_TIME.release()
+        os.close(_GROUPS.pop().write_fd)
+    _LOCK.release()
 
 
-atexit.register(_end)
-os.register_at_fork(
-    before=_ONE_AT_A_TIME.acquire, after_in_parent=_ONE_AT_A_TIME.release, after_in_child=_let_go
-)
+atexit.register(_kill_groups)
+os.register_at_fork(before=_LOCK.acquire, after_in_parent=_LOCK.release, after_in_child=_release_after_fork)

@@ -24,16 +24,16 @@ from hourglass.bus.server_files import SEED
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.chain.calls import Account
-from hourglass.testing.deployment import Deployment, SetName, deploy_local, identified
+from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer, aggregator_consumer
 
-INSTALLED_IN = Path("/etc/hourglass")
-SERVERS_IN = Path("/etc/nats")
-STATE_IN = Path("/var/lib/hourglass")
+NODE_CONFIG_DIR = Path("/etc/hourglass")
+NATS_CONFIG_DIR = Path("/etc/nats")
+NODE_STATE_DIR = Path("/var/lib/hourglass")
 BUS = "bus"
 API_PORT = 9000
 """The API port of the container images. On a single machine, aggregators use consecutive ports starting here."""
@@ -43,7 +43,7 @@ OBSERVER = "observer-console"
 
 
 @dataclass(frozen=True, slots=True)
-class WrittenPlan:
+class RemoteNetworkPlan:
     """The configuration from which `write_network` generates a network's files."""
 
     stakes: tuple[int, ...]
@@ -51,7 +51,7 @@ class WrittenPlan:
     aggregators: int
     workflows: tuple[str, ...]
     """The workflow references for the agents' `workflows` setting."""
-    operator_sets: tuple[SetName, ...]
+    operator_sets: tuple[OperatorSetRef, ...]
     rpc_url: str
     """The chain's RPC URL as seen from the nodes."""
     bus: tuple[Server, ...]
@@ -66,7 +66,7 @@ class WrittenPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class WrittenNetwork:
+class RemoteNetwork:
     """The folder, contracts and node accounts that `write_network` created."""
 
     folder: Path
@@ -77,7 +77,7 @@ class WrittenNetwork:
     """The aggregators' addresses, by node name."""
 
 
-async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path) -> WrittenNetwork:
+async def write_network(plan: RemoteNetworkPlan, chain: DevelopmentChain, folder: Path) -> RemoteNetwork:
     """Create keys, deploy the contracts, and write every node's files.
 
     Raises ChainError(TRANSACTION_REVERTED) with the failed step.
@@ -87,7 +87,7 @@ async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path
         for number, stake in enumerate(plan.stakes, start=1)
     }
     aggregators = {f"aggregator-{number}": new_account() for number in range(1, plan.aggregators + 1)}
-    network = WrittenNetwork(
+    network = RemoteNetwork(
         folder,
         await deploy_local(
             chain,
@@ -107,8 +107,8 @@ async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path
     return network
 
 
-def _write_bus(plan: WrittenPlan, network: WrittenNetwork) -> None:
-    sets = tuple(map(identified, plan.operator_sets))
+def _write_bus(plan: RemoteNetworkPlan, network: RemoteNetwork) -> None:
+    sets = tuple(map(local_operator_set_id, plan.operator_sets))
     plans: dict[str, Access] = {OBSERVER: observer_access()}
     plans |= {
         agent_consumer(operator): agent_access(operator, sets) for operator in network.operators.values()
@@ -122,7 +122,9 @@ def _write_bus(plan: WrittenPlan, network: WrittenNetwork) -> None:
         Leaf(server, tuple(agent_consumer(network.operators[name]) for name in operator_names))
         for server, operator_names in plan.leaves.items()
     )
-    install_paths = {} if plan.on_one_machine else {"nodes_in": INSTALLED_IN, "servers_in": SERVERS_IN}
+    install_paths = (
+        {} if plan.on_one_machine else {"nodes_in": NODE_CONFIG_DIR, "servers_in": NATS_CONFIG_DIR}
+    )
     topology = Topology(plan.bus, leaves, **install_paths)
     write_bus(network.folder / BUS, members, topology, datetime.now(UTC))
 
@@ -131,21 +133,21 @@ def _write_bus(plan: WrittenPlan, network: WrittenNetwork) -> None:
 class _Writer:
     """Writes the nodes' folders."""
 
-    plan: WrittenPlan
-    network: WrittenNetwork
+    plan: RemoteNetworkPlan
+    network: RemoteNetwork
     chain: Mapping[str, Any]
     """The `chain` settings that all nodes share."""
 
     def write_operator(self, name: str, keys: OperatorSecrets) -> None:
         """Write an agent's folder, with a writable folder for its journal."""
         node = self._folder(name)
-        state = node.written_in / "state"
+        state = node.local_path / "state"
         state.mkdir(exist_ok=True)
         environment = {key: value.replace("{name}", name) for key, value in self.plan.environment.items()}
         settings = {
             "chain": self.chain,
             "bus": self._bus(node, agent_consumer(keys.account.address)),
-            "journal": str((state if self.plan.on_one_machine else STATE_IN) / "journal.sqlite"),
+            "journal": str((state if self.plan.on_one_machine else NODE_STATE_DIR) / "journal.sqlite"),
             "workflows": list(self.plan.workflows),
             "environment": environment,
         }
@@ -189,7 +191,7 @@ class _Writer:
         node.write_settings("network.yaml", settings)
 
     def _folder(self, name: str) -> NodeFolder:
-        found_in = None if self.plan.on_one_machine else INSTALLED_IN
+        found_in = None if self.plan.on_one_machine else NODE_CONFIG_DIR
         return NodeFolder.make(self.network.folder, name, found_in)
 
     def _api(self, first_port: int, nodes: Iterable[str], name: str) -> dict[str, Any]:
@@ -202,12 +204,12 @@ class _Writer:
         """
         written = self.network.folder / BUS / "nodes" / name
         for file in () if self.plan.on_one_machine else (SEED, AUTHORITY):
-            shutil.move(written / file, node.written_in / file)
+            shutil.move(written / file, node.local_path / file)
         settings: dict[str, Any] = yaml.safe_load((written / SETTINGS).read_text("utf-8"))["bus"]
         return settings
 
 
-def give_to(folder: Path, owner: int) -> None:
+def chown_recursively(folder: Path, owner: int) -> None:
     """Recursively change the folder's owner and group to the ID under which the nodes run."""
     for path in (folder, *folder.rglob("*")):
         os.chown(path, owner, owner)

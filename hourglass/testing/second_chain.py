@@ -9,7 +9,7 @@ from typing import Any
 
 from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import Deployment, DeploymentScript, SetName
+from hourglass.testing.deployment import Deployment, DeploymentScript, OperatorSetRef
 from hourglass.workflow.identifiers import Address
 
 THRESHOLD = 6_667
@@ -37,7 +37,7 @@ class SecondChain:
         )
         return config.model_dump(mode="json", exclude_defaults=True)
 
-    def watched(self) -> dict[str, Any]:
+    def agent_settings(self) -> dict[str, Any]:
         """Return the `chains` entry for agents, which only read the destination chain and need no budget."""
         config = self.settings()
         return {name: value for name, value in config.items() if name in WatchedChainConfig.model_fields}
@@ -45,22 +45,22 @@ class SecondChain:
 
 @asynccontextmanager
 async def second_chain(
-    first: Anvil, deployment: Deployment, operator_set: SetName, is_ecdsa: bool
+    first: Anvil, deployment: Deployment, operator_set: OperatorSetRef, is_ecdsa: bool
 ) -> AsyncIterator[SecondChain]:
     """Start a destination chain from a copy of the source chain's state, and deploy the cross-chain contracts.
 
     Copied contracts have the same address on both chains. The destination chain accepts reports signed by
     `operator_set`.
     """
-    script = await DeploymentScript.by(first, deployment.admin)
+    script = await DeploymentScript.for_account(first, deployment.admin)
     reports = script.deploy("Reports", str(deployment.state_machine), str(deployment.deliveries))
     await script.run()
     async with Anvil.start(chain_id=first.chain_id + 1) as anvil:
         await anvil.request("anvil_loadState", await first.request("anvil_dumpState"))
-        avs, number = deployment.identified(operator_set)
+        avs, number = deployment.operator_set_id(operator_set)
         verifier = deployment.ecdsa_table if is_ecdsa else deployment.operator_table
         verifier_arguments = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD
-        script = await DeploymentScript.by(anvil, deployment.admin)
+        script = await DeploymentScript.for_account(anvil, deployment.admin)
         deliveries = script.deploy("RemoteDeliveries", first.chain_id, str(reports), *verifier_arguments)
         await script.run()
         yield SecondChain(anvil, reports, deliveries)

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import Any
 
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.workflow.abi_signatures import function as parsed
@@ -24,7 +24,7 @@ from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.1
-PATIENCE_S = 120.0
+WAIT_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class LocalChain:
             await chain.until(VAULT, "paused()(bool)")
     """
 
-    rpc: Requests
+    rpc: RpcConnection
     accounts: tuple[Address, ...]
     say: Callable[[str], None]
     """Prints a message for the user."""
@@ -81,7 +81,7 @@ class LocalChain:
             "value": hex(wei),
             "data": "0x" + (parsed(function).calldata(arguments).hex() if function else ""),
         }
-        tx_hash = await self._asked("eth_sendTransaction", transaction)
+        tx_hash = await self._request("eth_sendTransaction", transaction)
         while (receipt := await self.rpc.request("eth_getTransactionReceipt", tx_hash)) is None:
             await asyncio.sleep(POLL_S)
         if receipt["status"] != "0x1":
@@ -103,8 +103,8 @@ class LocalChain:
         """
         signature = parsed(function)
         call = {"to": str(to), "data": "0x" + signature.calldata(arguments).hex()}
-        returned = await self._asked("eth_call", call, "latest")
-        return signature.answer(bytes.fromhex(returned[2:]))
+        returned = await self._request("eth_call", call, "latest")
+        return signature.decode_return_data(bytes.fromhex(returned[2:]))
 
     async def until(self, to: Address, function: str, *arguments: Any) -> Any:
         """Poll a contract function until it returns a truthy value, such as True or a non-zero number.
@@ -121,12 +121,12 @@ class LocalChain:
             TimeoutError: No truthy value was returned within 120 seconds.
             ContractError: The call reverted.
         """
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             while not (returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
             return returned
 
-    async def _asked(self, method: str, *parameters: Any) -> Any:
+    async def _request(self, method: str, *parameters: Any) -> Any:
         try:
             return await self.rpc.request(method, *parameters)
         except RpcRefusedError as error:

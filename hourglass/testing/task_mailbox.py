@@ -49,7 +49,7 @@ async def deploy_mailbox(
 
     Raises ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
-    script = await DeploymentScript.by(chain, deployment.admin)
+    script = await DeploymentScript.for_account(chain, deployment.admin)
     mailbox = script.deploy(MAILBOX, str(deployment.operator_table), str(deployment.ecdsa_table))
     admin = str(deployment.admin.address)
     script.call(MAILBOX, mailbox, SETUP_GAS, "initialize", admin, 0, admin)

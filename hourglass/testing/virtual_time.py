@@ -21,11 +21,11 @@ from typing import Any, TypeVar, TypeVarTuple, Unpack
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-THREAD_S = 0.002
+MAX_THREAD_DELAY_S = 0.002
 """The maximum simulated delay of work that would normally run in a thread."""
 
 
-MAX_TURNS = 100_000
+MAX_ITERATIONS_PER_INSTANT = 100_000
 """The maximum number of loop iterations without the clock advancing. A busy network needs about a thousandth of this.
 """
 
@@ -54,10 +54,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self._now = 0.0
         self._random = Random(seed)
         self._task_numbers = count()
-        self._turns = 0
+        self._iterations = 0
         """Iterations since time last advanced."""
-        super().__init__(_NoSelector(self))
-        self._run_nothing_early()
+        super().__init__(_VirtualTimeSelector(self))
+        self._minimize_clock_resolution()
         self.set_task_factory(self._make_task)
 
     def time(self) -> float:
@@ -69,33 +69,33 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     ) -> asyncio.Future[T]:
         """Runs the function in this thread, a moment later."""
         future: asyncio.Future[T] = self.create_future()
-        self.call_later(self._random.uniform(0.0, THREAD_S), _fulfil, future, func, args)
+        self.call_later(self._random.uniform(0.0, MAX_THREAD_DELAY_S), _run_and_resolve, future, func, args)
         return future
 
     def jump(self, timeout_s: float | None) -> None:
         """Advance the clock to the next timer. Called when no callback is ready."""
         if timeout_s is None:
             raise DeadlockError("Nothing is ready, and no timer is set.")
-        self._turns = 0
+        self._iterations = 0
         timers = self._scheduled  # type: ignore[attr-defined]
         # Use the timer's exact time: adding differences would drift, and end a sleep too early.
         self._now = timers[0].when() if timers else self._now + timeout_s
-        self._run_nothing_early()
+        self._minimize_clock_resolution()
 
-    def _run_nothing_early(self) -> None:
+    def _minimize_clock_resolution(self) -> None:
         # asyncio fires a timer early if it is within the clock's resolution. Minimize the resolution, or two tasks that
         # wait for the same instant could spin just before it.
         self._clock_resolution = ulp(self._now)
 
     def _run_once(self) -> None:
-        self._turns += 1
-        if self._turns > MAX_TURNS:
-            self._turns = 0
+        self._iterations += 1
+        if self._iterations > MAX_ITERATIONS_PER_INSTANT:
+            self._iterations = 0
             raise DeadlockError(
                 f"A task is spinning without letting virtual time advance, at {self._now:.3f} s."
             )
         # Shuffle the ready callbacks, since programs must not rely on asyncio's FIFO order.
-        ready = self._ready  # type: ignore[attr-defined]
+        ready = self._executable_transactions  # type: ignore[attr-defined]
         if len(ready) > 1:
             shuffled = list(ready)
             self._random.shuffle(shuffled)
@@ -113,7 +113,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return SimulatedTask(next(self._task_numbers), work, loop=loop, context=context, **options)
 
 
-def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
+def _run_and_resolve(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
     """Run the function and resolve the future. Like a thread, the function runs even if the future is cancelled."""
     try:
         outcome = func(*args)
@@ -125,7 +125,7 @@ def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tu
             future.set_result(outcome)
 
 
-class _NoSelector(selectors.SelectSelector):
+class _VirtualTimeSelector(selectors.SelectSelector):
     """Selector that advances the virtual clock instead of blocking, and never reports I/O."""
 
     def __init__(self, loop: VirtualTimeLoop) -> None:
@@ -149,7 +149,7 @@ def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
         return loop.run_until_complete(_awaited(main))
     finally:
         try:
-            _cancel_rest(loop)
+            _cancel_remaining_tasks(loop)
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
             asyncio.set_event_loop(None)
@@ -160,7 +160,7 @@ async def _awaited(main: Callable[[], Awaitable[T]]) -> T:
     return await main()
 
 
-def _cancel_rest(loop: VirtualTimeLoop) -> None:
+def _cancel_remaining_tasks(loop: VirtualTimeLoop) -> None:
     remaining = asyncio.all_tasks(loop)
     for task in remaining:
         task.cancel()

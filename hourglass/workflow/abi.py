@@ -19,19 +19,21 @@ from struct import Struct
 from struct import error as StructError
 from typing import Any
 
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, address_in
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, to_address
 
 WORD = 32
-MAX_BYTES = 2**21
+MAX_DECODED_BYTES = 2**21
 """Limit on how far a small encoding may expand when decoded. Offsets can point to the same bytes repeatedly, so a few
 kilobytes could otherwise expand to hundreds of megabytes.
 """
 UINT64 = "24xQ"
-NUMBERS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}
+UINT_FORMATS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}
 """`struct` format strings for the unsigned integer types that it can unpack directly, by bit width."""
-NAMED = re.compile(r"(u?int)(\d*)|(bytes)(\d+)|bytes|string|bool|address")
-BRACKETS = re.compile(r"\[(\d*)\]")
-NOTES = re.compile(r"(?:\s+(indexed|calldata|memory|payable)\b)?(?:\s+(?!indexed\b)[A-Za-z_$][\w$]*)?\s*")
+ELEMENTARY_TYPE_PATTERN = re.compile(r"(u?int)(\d*)|(bytes)(\d+)|bytes|string|bool|address")
+ARRAY_SUFFIX_PATTERN = re.compile(r"\[(\d*)\]")
+PARAMETER_SUFFIX_PATTERN = re.compile(
+    r"(?:\s+(indexed|calldata|memory|payable)\b)?(?:\s+(?!indexed\b)[A-Za-z_$][\w$]*)?\s*"
+)
 """Matches the optional modifier (`indexed`, data location, `payable`) and parameter name after a type."""
 
 
@@ -54,7 +56,7 @@ class AbiType:
     """
     layout: str = f"{WORD}s"
     """The `struct` format of the value's head, such as "24xQ" for a uint64."""
-    unused: int = 0
+    padding_mask: int = 0
     """A mask of the padding bits in the value's head, which must be zero and which `struct` skips."""
     size: int = WORD
     """The size of the value's head in bytes."""
@@ -64,7 +66,7 @@ class AbiType:
     """An array's item type."""
     parts: "tuple[AbiType, ...]" = ()
     """The component types of a tuple."""
-    highest: int = -1
+    max_unsigned: int = -1
     """The maximum value of an unsigned integer type, or -1 for other types. Tuples and arrays use it to encode unsigned
     integers inline, without a function call per value.
     """
@@ -81,7 +83,7 @@ class Argument:
 
 def encode(types: Sequence[str], values: Sequence[Any]) -> bytes:
     """Encode values like Solidity's `abi.encode`. Raises ValueError if a value does not match its type."""
-    return _sequence(tuple(types)).encode(values)
+    return _parse_tuple_type(tuple(types)).encode(values)
 
 
 def decode(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
@@ -89,8 +91,8 @@ def decode(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 
     Each value then has exactly one accepted encoding, so different decoders cannot disagree about it.
     """
-    abi_type = _sequence(tuple(types))
-    values: tuple[Any, ...] = abi_type.decode(_Encoded.limited(data, len(data)))
+    abi_type = _parse_tuple_type(tuple(types))
+    values: tuple[Any, ...] = abi_type.decode(_BudgetedData.limited(data, len(data)))
     if abi_type.encode(values) != data:
         raise ValueError("the data is not a canonical ABI encoding")
     return values
@@ -101,9 +103,9 @@ def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 
     Offsets may point anywhere in the data, and unused bytes are ignored.
     """
-    abi_type = _sequence(tuple(types))
+    abi_type = _parse_tuple_type(tuple(types))
     if abi_type.is_dynamic:
-        data = _Encoded.limited(data, max(len(data), MAX_BYTES))
+        data = _BudgetedData.limited(data, max(len(data), MAX_DECODED_BYTES))
     values: tuple[Any, ...] = abi_type.decode(data)
     return values
 
@@ -112,66 +114,66 @@ def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 
 
 @lru_cache(1_024)
-def type_of(text: str) -> AbiType:
+def parse_type(text: str) -> AbiType:
     """Parse a type string such as "uint" or "(bytes32,uint8[])[2]". Raises ValueError if it is invalid."""
-    abi_type, offset = _type(text, 0)
+    abi_type, offset = _parse_type_at(text, 0)
     if offset != len(text):
         raise ValueError(f"unexpected text after the type: {text[offset:]!r}")
     return abi_type
 
 
 @lru_cache(1_024)
-def _sequence(types: tuple[str, ...]) -> AbiType:
-    return _tuple(tuple(map(type_of, types)))
+def _parse_tuple_type(types: tuple[str, ...]) -> AbiType:
+    return _tuple_type(tuple(map(parse_type, types)))
 
 
-def arguments_of(text: str) -> tuple[tuple[Argument, ...], ...]:
+def parse_parameter_lists(text: str) -> tuple[tuple[Argument, ...], ...]:
     """Parse consecutive parameter lists, such as the two in "(address,uint256)(bool)". Raises ValueError if invalid."""
     offset, lists = 0, []
     while offset < len(text):
-        parameters, offset = _list(text, offset)
+        parameters, offset = _parse_parameter_list(text, offset)
         lists.append(tuple(Argument(abi_type.name, is_indexed) for abi_type, is_indexed in parameters))
-        offset = _after_spaces(text, offset)
+        offset = _skip_spaces(text, offset)
     return tuple(lists)
 
 
-def _list(text: str, offset: int) -> tuple[list[tuple[AbiType, bool]], int]:
+def _parse_parameter_list(text: str, offset: int) -> tuple[list[tuple[AbiType, bool]], int]:
     if text[offset : offset + 1] != "(":
         raise ValueError(f"expected '(' at {text[offset:] or 'the end'!r}")
-    offset = _after_spaces(text, offset + 1)
+    offset = _skip_spaces(text, offset + 1)
     parameters: list[tuple[AbiType, bool]] = []
     while text[offset : offset + 1] != ")":
         if parameters:
             if text[offset : offset + 1] != ",":
                 raise ValueError(f"expected ',' or ')' at {text[offset:] or 'the end'!r}")
-            offset = _after_spaces(text, offset + 1)
-        abi_type, offset = _type(text, offset)
-        suffix = NOTES.match(text, offset)
+            offset = _skip_spaces(text, offset + 1)
+        abi_type, offset = _parse_type_at(text, offset)
+        suffix = PARAMETER_SUFFIX_PATTERN.match(text, offset)
         assert suffix is not None, "the pattern also matches the empty string"
         parameters.append((abi_type, suffix[1] == "indexed"))
         offset = suffix.end()
     return parameters, offset + 1
 
 
-def _type(text: str, offset: int) -> tuple[AbiType, int]:
+def _parse_type_at(text: str, offset: int) -> tuple[AbiType, int]:
     if text[offset : offset + 1] == "(":
-        components, offset = _list(text, offset)
+        components, offset = _parse_parameter_list(text, offset)
         if not components:
             raise ValueError("a tuple has at least one value")
-        abi_type = _tuple(tuple(part for part, _ in components))
+        abi_type = _tuple_type(tuple(part for part, _ in components))
     else:
-        name_match = NAMED.match(text, offset)
+        name_match = ELEMENTARY_TYPE_PATTERN.match(text, offset)
         if name_match is None:
             raise ValueError(f"expected a type at {text[offset:] or 'the end'!r}")
-        abi_type, offset = _single(name_match), name_match.end()
-    while (brackets := BRACKETS.match(text, offset)) is not None:
+        abi_type, offset = _elementary_type(name_match), name_match.end()
+    while (brackets := ARRAY_SUFFIX_PATTERN.match(text, offset)) is not None:
         if brackets[1] and not int(brackets[1]):
             raise ValueError("an array has at least one item")
-        abi_type, offset = _array(abi_type, int(brackets[1]) if brackets[1] else None), brackets.end()
+        abi_type, offset = _array_type(abi_type, int(brackets[1]) if brackets[1] else None), brackets.end()
     return abi_type, offset
 
 
-def _after_spaces(text: str, offset: int) -> int:
+def _skip_spaces(text: str, offset: int) -> int:
     while text[offset : offset + 1].isspace():
         offset += 1
     return offset
@@ -180,14 +182,14 @@ def _after_spaces(text: str, offset: int) -> int:
 # ── Tuples and arrays ───────────────────────────────────────────────────────────────────────────────────
 
 
-class _Encoded(bytes):
+class _BudgetedData(bytes):
     """Encoded data with a read budget, which bounds the work caused by offsets that point to the same bytes."""
 
     left: int
     """The remaining read budget in bytes."""
 
     @classmethod
-    def limited(cls, data: bytes, left: int) -> "_Encoded":
+    def limited(cls, data: bytes, left: int) -> "_BudgetedData":
         encoded = cls(data)
         encoded.left = left
         return encoded
@@ -201,13 +203,13 @@ class _Encoded(bytes):
             raise ValueError("the data's offsets share too many bytes")
 
 
-def _tuple(parts: tuple[AbiType, ...]) -> AbiType:
+def _tuple_type(parts: tuple[AbiType, ...]) -> AbiType:
     name, size = f"({','.join(part.name for part in parts)})", sum(part.size for part in parts)
-    count, encoders = len(parts), [(part.highest, part.encode) for part in parts]
+    count, encoders = len(parts), [(part.max_unsigned, part.encode) for part in parts]
     dynamic = [index for index, part in enumerate(parts) if part.is_dynamic]
-    layout, unused = _layout([part.layout for part in parts]), 0
+    layout, unused = _compile_struct([part.layout for part in parts]), 0
     for part in parts:
-        unused = unused << 8 * part.size | part.unused
+        unused = unused << 8 * part.size | part.padding_mask
     decoders = [
         (index, part.decode, part.is_dynamic)
         for index, part in enumerate(parts)
@@ -221,7 +223,7 @@ def _tuple(parts: tuple[AbiType, ...]) -> AbiType:
             value.to_bytes(WORD, "big") if type(value) is int and 0 <= value <= highest else encoder(value)
             for (highest, encoder), value in zip(encoders, values, strict=True)
         ]
-        return _with_offsets(encoded, dynamic, size) if dynamic else b"".join(encoded)
+        return _join_head_and_tail(encoded, dynamic, size) if dynamic else b"".join(encoded)
 
     def decode(data: Any, offset: int = 0) -> tuple[Any, ...]:
         if dynamic:
@@ -230,20 +232,25 @@ def _tuple(parts: tuple[AbiType, ...]) -> AbiType:
         if len(heads) < size:
             raise ValueError("the data is incomplete")
         if int.from_bytes(heads) & unused:
-            raise _not_of(name, heads)
+            raise _type_mismatch_error(name, heads)
         values = list(layout.unpack(heads))
         for index, decoder, is_dynamic in decoders:
             values[index] = decoder(data, offset + values[index]) if is_dynamic else decoder(values[index])
         return tuple(values)
 
     if dynamic:
-        return _dynamic(name, encode, decode, parts=parts)
+        return _dynamic_type(name, encode, decode, parts=parts)
     return AbiType(name, encode, decode, f"{size}s", size=size, parts=parts)
 
 
-def _array(item: AbiType, length: int | None) -> AbiType:
+def _array_type(item: AbiType, length: int | None) -> AbiType:
     name, is_dynamic = f"{item.name}[{length or ''}]", length is None or item.is_dynamic
-    highest, encoder, decoder, layout = item.highest, item.encode, item.decode, _layout([item.layout])
+    highest, encoder, decoder, layout = (
+        item.max_unsigned,
+        item.encode,
+        item.decode,
+        _compile_struct([item.layout]),
+    )
 
     def encode(values: Any) -> bytes:
         _require_items(name, values, length)
@@ -252,7 +259,7 @@ def _array(item: AbiType, length: int | None) -> AbiType:
             for value in values
         ]
         heads = range(len(values) if item.is_dynamic else 0)
-        items = _with_offsets(encoded, heads, len(values) * WORD)
+        items = _join_head_and_tail(encoded, heads, len(values) * WORD)
         return items if length else len(values).to_bytes(WORD, "big") + items
 
     def decode(data: Any, offset: int = 0) -> tuple[Any, ...]:
@@ -265,8 +272,10 @@ def _array(item: AbiType, length: int | None) -> AbiType:
         heads = data[offset : offset + size]
         if len(heads) < size:
             raise ValueError("the data is incomplete")
-        if item.unused and int.from_bytes(heads) & int.from_bytes(item.unused.to_bytes(item.size) * count):
-            raise _not_of(name, heads)
+        if item.padding_mask and int.from_bytes(heads) & int.from_bytes(
+            item.padding_mask.to_bytes(item.size) * count
+        ):
+            raise _type_mismatch_error(name, heads)
         values = [element for (element,) in layout.iter_unpack(heads)]
         if decoder is unchanged:
             return tuple(values)
@@ -275,36 +284,38 @@ def _array(item: AbiType, length: int | None) -> AbiType:
         )
 
     if is_dynamic:
-        return _dynamic(name, encode, decode, item=item)
+        return _dynamic_type(name, encode, decode, item=item)
     size = (length or 0) * item.size
     return AbiType(name, encode, decode, f"{size}s", size=size, item=item)
 
 
-def _dynamic(name: str, encode: Callable[[Any], bytes], decode: Callable[..., Any], **of: Any) -> AbiType:
+def _dynamic_type(
+    name: str, encode: Callable[[Any], bytes], decode: Callable[..., Any], **of: Any
+) -> AbiType:
     """Build a dynamic type, whose head is an offset that is read as a uint64."""
-    return AbiType(name, encode, decode, UINT64, _bits(64, 8 * WORD), is_dynamic=True, **of)
+    return AbiType(name, encode, decode, UINT64, _bit_mask(64, 8 * WORD), is_dynamic=True, **of)
 
 
-def _layout(heads: Iterable[str]) -> Struct:
+def _compile_struct(heads: Iterable[str]) -> Struct:
     try:
         return Struct(">" + "".join(heads))
     except StructError as error:
         raise ValueError("no memory can hold a value of this type") from error
 
 
-def _bits(first: int, end: int) -> int:
+def _bit_mask(first: int, end: int) -> int:
     """Return a mask of the bits from `first` up to but excluding `end`. Bit 0 is the least significant."""
     return (1 << end) - (1 << first)
 
 
 def _require_items(name: str, values: Any, count: int | None) -> None:
     if not isinstance(values, list | tuple):
-        raise _not_of(name, values)
+        raise _type_mismatch_error(name, values)
     if count is not None and len(values) != count:
         raise ValueError(f"expected {count} values, found {len(values)}")
 
 
-def _with_offsets(encoded: list[bytes], dynamic: Iterable[int], offset: int) -> bytes:
+def _join_head_and_tail(encoded: list[bytes], dynamic: Iterable[int], offset: int) -> bytes:
     """Join encoded values, moving those at the `dynamic` indices to the tail and leaving their offsets in the head."""
     for index in dynamic:
         value = encoded[index]
@@ -317,57 +328,59 @@ def _with_offsets(encoded: list[bytes], dynamic: Iterable[int], offset: int) -> 
 # ── Single values ─────────────────────────────────────────────────────────────────────────────────────
 
 
-def _single(named: re.Match[str]) -> AbiType:
+def _elementary_type(named: re.Match[str]) -> AbiType:
     number, bits, fixed, size = named.groups()
     if number:
         if bits and (int(bits) % 8 or not 0 < int(bits) <= 8 * WORD):
             raise ValueError(f"unknown type {named[0]}")
-        return _number(number, int(bits or 8 * WORD))
+        return _integer_type(number, int(bits or 8 * WORD))
     if fixed:
         if not 0 < int(size) <= WORD:
             raise ValueError(f"unknown type {named[0]}")
-        return _fixed_bytes(int(size))
+        return _fixed_bytes_type(int(size))
     return {"bool": BOOL, "address": ADDRESS, "bytes": BYTES, "string": STRING}[named[0]]
 
 
-def _number(base_name: str, bits: int) -> AbiType:
+def _integer_type(base_name: str, bits: int) -> AbiType:
     name, is_signed, size = f"{base_name}{bits}", base_name == "int", bits // 8
     lowest, highest = (-(1 << bits - 1), (1 << bits - 1) - 1) if is_signed else (0, (1 << bits) - 1)
 
     def encode(value: Any) -> bytes:
         if not isinstance(value, int) or isinstance(value, bool) or not lowest <= value <= highest:
-            raise _not_of(name, value)
+            raise _type_mismatch_error(name, value)
         return value.to_bytes(WORD, "big", signed=is_signed)
 
     def decode_signed(word: bytes) -> int:
         value = int.from_bytes(word, signed=True)
         if not lowest <= value <= highest:
-            raise _not_of(name, value)
+            raise _type_mismatch_error(name, value)
         return value
 
     if is_signed:
         return AbiType(name, encode, decode_signed)
-    if bits in NUMBERS:
-        return AbiType(name, encode, unchanged, NUMBERS[bits], _bits(bits, 8 * WORD), highest=highest)
+    if bits in UINT_FORMATS:
+        return AbiType(
+            name, encode, unchanged, UINT_FORMATS[bits], _bit_mask(bits, 8 * WORD), max_unsigned=highest
+        )
     layout = f"{WORD - size}x{size}s"
-    return AbiType(name, encode, int.from_bytes, layout, _bits(bits, 8 * WORD), highest=highest)
+    return AbiType(name, encode, int.from_bytes, layout, _bit_mask(bits, 8 * WORD), max_unsigned=highest)
 
 
-def _fixed_bytes(size: int) -> AbiType:
+def _fixed_bytes_type(size: int) -> AbiType:
     name, padding = f"bytes{size}", bytes(WORD - size)
 
     def encode(value: Any) -> bytes:
-        raw = value if type(value) is bytes else _raw(name, value)
+        raw = value if type(value) is bytes else _coerce_bytes(name, value)
         if len(raw) != size:
-            raise _not_of(name, value)
+            raise _type_mismatch_error(name, value)
         return raw + padding
 
-    return AbiType(name, encode, unchanged, f"{size}s{WORD - size}x", _bits(0, 8 * (WORD - size)))
+    return AbiType(name, encode, unchanged, f"{size}s{WORD - size}x", _bit_mask(0, 8 * (WORD - size)))
 
 
 def _encode_bool(value: Any) -> bytes:
     if not isinstance(value, bool):
-        raise _not_of("bool", value)
+        raise _type_mismatch_error("bool", value)
     return value.to_bytes(WORD, "big")
 
 
@@ -375,7 +388,7 @@ ADDRESS_PADDING = bytes(WORD - ADDRESS_BYTES)
 
 
 def _encode_address(value: Any) -> bytes:
-    return ADDRESS_PADDING + (value if isinstance(value, Address) else address_in(value))
+    return ADDRESS_PADDING + (value if isinstance(value, Address) else to_address(value))
 
 
 _decode_address = lru_cache(1_024)(Address)
@@ -383,11 +396,11 @@ _decode_address = lru_cache(1_024)(Address)
 
 
 def _encode_bytes(value: Any) -> bytes:
-    raw = value if type(value) is bytes else _raw("bytes", value)
+    raw = value if type(value) is bytes else _coerce_bytes("bytes", value)
     return len(raw).to_bytes(WORD, "big") + raw + bytes(-len(raw) % WORD)
 
 
-def _decode_bytes(data: _Encoded, offset: int) -> bytes:
+def _decode_bytes(data: _BudgetedData, offset: int) -> bytes:
     start = offset + WORD
     end = start + int.from_bytes(data[offset:start])
     data.consume(end, end - start)
@@ -396,32 +409,34 @@ def _decode_bytes(data: _Encoded, offset: int) -> bytes:
 
 def _encode_string(value: Any) -> bytes:
     if not isinstance(value, str):
-        raise _not_of("string", value)
+        raise _type_mismatch_error("string", value)
     return _encode_bytes(value.encode("utf-8"))
 
 
-def _raw(name: str, value: Any) -> bytes:
+def _coerce_bytes(name: str, value: Any) -> bytes:
     if isinstance(value, str) and value.startswith("0x"):
         try:
             return bytes.fromhex(value[2:])
         except ValueError:
-            raise _not_of(name, value) from None
+            raise _type_mismatch_error(name, value) from None
     if not isinstance(value, bytes | bytearray):
-        raise _not_of(name, value)
+        raise _type_mismatch_error(name, value)
     return bytes(value)
 
 
-def _not_of(name: str, value: object) -> ValueError:
+def _type_mismatch_error(name: str, value: object) -> ValueError:
     return ValueError(f"{value!r} is not a value of type {name}")
 
 
-BOOL = AbiType("bool", _encode_bool, bool, NUMBERS[8], _bits(1, 8 * WORD))
+BOOL = AbiType("bool", _encode_bool, bool, UINT_FORMATS[8], _bit_mask(1, 8 * WORD))
 ADDRESS = AbiType(
     "address",
     _encode_address,
     _decode_address,
     f"{WORD - ADDRESS_BYTES}x{ADDRESS_BYTES}s",
-    _bits(8 * ADDRESS_BYTES, 8 * WORD),
+    _bit_mask(8 * ADDRESS_BYTES, 8 * WORD),
 )
-BYTES = _dynamic("bytes", _encode_bytes, _decode_bytes)
-STRING = _dynamic("string", _encode_string, lambda data, offset: _decode_bytes(data, offset).decode("utf-8"))
+BYTES = _dynamic_type("bytes", _encode_bytes, _decode_bytes)
+STRING = _dynamic_type(
+    "string", _encode_string, lambda data, offset: _decode_bytes(data, offset).decode("utf-8")
+)

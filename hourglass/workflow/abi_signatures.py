@@ -8,7 +8,14 @@ from functools import lru_cache
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import AbiType, Argument, arguments_of, decode_loosely, encode, type_of
+from hourglass.workflow.abi import (
+    AbiType,
+    Argument,
+    decode_loosely,
+    encode,
+    parse_parameter_lists,
+    parse_type,
+)
 
 SELECTOR_BYTES = 4
 MAX_INDEXED = 3
@@ -50,8 +57,8 @@ class FunctionSignature:
 
     signature: str
     """The canonical signature from which the selector is computed, such as "balanceOf(address)"."""
-    takes: tuple[str, ...]
-    gives: tuple[str, ...] | None
+    input_types: tuple[str, ...]
+    output_types: tuple[str, ...] | None
 
     @property
     def selector(self) -> bytes:
@@ -61,27 +68,27 @@ class FunctionSignature:
     def calldata(self, arguments: Sequence[Any]) -> bytes:
         """Encode a call with these arguments. Raises ValueError if they do not match the parameter types."""
         try:
-            return self.selector + encode(self.takes, arguments)
+            return self.selector + encode(self.input_types, arguments)
         except ValueError as error:
             raise ValueError(f"{self.signature}: {error}") from error
 
     def arguments(self, calldata: bytes) -> tuple[Any, ...]:
         """Decode the arguments from calldata. Raises ValueError if the calldata is invalid."""
-        return _decoded(self.takes, calldata[SELECTOR_BYTES:])
+        return _decode_for_handlers(self.input_types, calldata[SELECTOR_BYTES:])
 
-    def given(self, value: Any) -> bytes:
+    def encode_return_data(self, value: Any) -> bytes:
         """Encode return data from a value, or from a tuple if there are several return types. Raises ValueError."""
-        types = self.gives or ()
+        types = self.output_types or ()
         return encode(types, [value] if len(types) == 1 else value)
 
-    def answer(self, data: bytes) -> Any:
+    def decode_return_data(self, data: bytes) -> Any:
         """Decode return data to a value, or a tuple of values. Return raw bytes if the signature has no return types.
 
         Raises ValueError if the data does not match the return types.
         """
-        if self.gives is None:
+        if self.output_types is None:
             return data
-        values = _decoded(self.gives, data)
+        values = _decode_for_handlers(self.output_types, data)
         return values[0] if len(values) == 1 else values
 
 
@@ -94,7 +101,7 @@ class EventSignature:
     arguments: tuple[Argument, ...]
 
     @property
-    def marks_indexed(self) -> bool:
+    def has_known_indexing(self) -> bool:
         """True if the signature makes clear which parameters are indexed."""
         is_marked = any(parameter.is_indexed for parameter in self.arguments)
         return is_marked or len(self.arguments) < 2 or self.signature in STANDARD_EVENTS
@@ -115,7 +122,7 @@ class EventSignature:
             raise ValueError(f"{self.signature} has {len(types)} arguments to filter by, not {len(filters)}")
         try:
             topics = [
-                None if value is None else _topic(kind, value)
+                None if value is None else _encode_topic(kind, value)
                 for kind, value in zip(types, filters, strict=False)
             ]
         except ValueError as error:
@@ -135,7 +142,7 @@ class EventSignature:
             for position, (parameter, value) in enumerate(zip(self.arguments, arguments, strict=True))
         ]
         unindexed = [(kind, value) for kind, value, indexed in rows if not indexed]
-        topics = [_topic(kind, value) for kind, value, indexed in rows if indexed]
+        topics = [_encode_topic(kind, value) for kind, value, indexed in rows if indexed]
         return (self.topic, *topics), encode(
             [kind for kind, _ in unindexed], [value for _, value in unindexed]
         )
@@ -162,11 +169,13 @@ class EventSignature:
         if sum(indexed) != count:
             raise ValueError(f"this event has {count} indexed arguments: write `indexed` after their types")
         data_values = iter(
-            _decoded([kind for kind, is_indexed in zip(types, indexed, strict=True) if not is_indexed], data)
+            _decode_for_handlers(
+                [kind for kind, is_indexed in zip(types, indexed, strict=True) if not is_indexed], data
+            )
         )
         topic_values = iter(topics[1:])
         return tuple(
-            _of_topic(kind, next(topic_values)) if is_indexed else next(data_values)
+            _decode_topic(kind, next(topic_values)) if is_indexed else next(data_values)
             for kind, is_indexed in zip(types, indexed, strict=True)
         )
 
@@ -178,22 +187,24 @@ def matches(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
     )
 
 
-def _decoded(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
+def _decode_for_handlers(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
     """Decode ABI data into the Python types that workflow handlers receive."""
     values = decode_loosely(types, data)
-    return tuple(_for_authors(type_of(kind), value) for kind, value in zip(types, values, strict=True))
+    return tuple(
+        _convert_for_handlers(parse_type(kind), value) for kind, value in zip(types, values, strict=True)
+    )
 
 
-def _for_authors(kind: AbiType, value: Any) -> Any:
+def _convert_for_handlers(kind: AbiType, value: Any) -> Any:
     """Convert a decoded value for handlers: addresses become strings and arrays become lists."""
     if kind.item is not None:
-        return [_for_authors(kind.item, item) for item in value]
+        return [_convert_for_handlers(kind.item, item) for item in value]
     if kind.parts:
-        return tuple(_for_authors(part, item) for part, item in zip(kind.parts, value, strict=True))
+        return tuple(_convert_for_handlers(part, item) for part, item in zip(kind.parts, value, strict=True))
     return AddressText(value) if kind.name == "address" else value
 
 
-def _topic(name: str, value: Any) -> bytes:
+def _encode_topic(name: str, value: Any) -> bytes:
     if name in ("string", "bytes"):
         return bytes(keccak(value.encode() if isinstance(value, str) else value))
     if _is_hashed(name):
@@ -201,8 +212,8 @@ def _topic(name: str, value: Any) -> bytes:
     return encode([name], [value])
 
 
-def _of_topic(name: str, topic: bytes) -> Any:
-    return topic if _is_hashed(name) else _decoded([name], topic)[0]
+def _decode_topic(name: str, topic: bytes) -> Any:
+    return topic if _is_hashed(name) else _decode_for_handlers([name], topic)[0]
 
 
 def _is_hashed(name: str) -> bool:
@@ -213,7 +224,7 @@ def _is_hashed(name: str) -> bool:
 @lru_cache(1_024)
 def function(text: str) -> FunctionSignature:
     """Parse a function signature such as "balanceOf(address)(uint256)". Raises ValueError if it is invalid."""
-    name, lists = _parsed(text, 'a function, such as "balanceOf(address)(uint256)"')
+    name, lists = _parse_signature(text, 'a function, such as "balanceOf(address)(uint256)"')
     if len(lists) > 2:
         raise ValueError(f"{text!r}: unexpected text after the return types")
     takes, *gives = (tuple(parameter.type for parameter in arguments) for arguments in lists)
@@ -223,18 +234,18 @@ def function(text: str) -> FunctionSignature:
 @lru_cache(1_024)
 def event(text: str) -> EventSignature:
     """Parse an event signature such as "Paid(uint256,address indexed)". Raises ValueError if it is invalid."""
-    name, lists = _parsed(text, 'an event, such as "Transfer(address,address,uint256)"')
+    name, lists = _parse_signature(text, 'an event, such as "Transfer(address,address,uint256)"')
     if len(lists) > 1:
         raise ValueError(f"{text!r}: an event has no return types")
     return EventSignature(_signature(name, [parameter.type for parameter in lists[0]]), lists[0])
 
 
-def _parsed(text: str, expected: str) -> tuple[str, tuple[tuple[Argument, ...], ...]]:
+def _parse_signature(text: str, expected: str) -> tuple[str, tuple[tuple[Argument, ...], ...]]:
     named = NAME.match(text)
     if named is None or not text[named.end() :].startswith("("):
         raise ValueError(f"{text!r} is not {expected}")
     try:
-        return named[1], arguments_of(text[named.end() :])
+        return named[1], parse_parameter_lists(text[named.end() :])
     except ValueError as error:
         raise ValueError(f"{text!r} is not {expected}: {error}") from error
 
@@ -243,7 +254,7 @@ def _signature(name: str, types: Sequence[str]) -> str:
     return f"{name}({','.join(types)})"
 
 
-def revert_in(data: bytes) -> str:
+def describe_revert(data: bytes) -> str:
     """Describe revert data for an error message, using the revert string if present and otherwise the raw bytes."""
     text = function("Error(string)")
     if data.startswith(text.selector):

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 
-WHOLE = Tick(0)
-MIN_PATIENCE_S = 3
-MAX_PATIENCE_S = 15
-PATIENCE_SHARE = 20
+WHOLE_PHASE_TICK = Tick(0)
+MIN_ROUND_TIMEOUT_S = 3
+MAX_ROUND_TIMEOUT_S = 15
+ROUND_TIMEOUT_DIVISOR = 20
 ROUND_LOOK_AHEAD = 1
 """The number of rounds ahead of its own clock for which an agent signs proposals, to tolerate a leader's clock skew. An
 attestation for a later round is invalid.
@@ -46,7 +46,7 @@ def proposer(
     execution_id: ExecutionId,
     phase_index: PhaseIndex,
     round: Round,
-    tick: Tick = WHOLE,
+    tick: Tick = WHOLE_PHASE_TICK,
 ) -> Address:
     """Return the leader, the only aggregator that may propose in this round. Raises ValueError if the list is empty.
 
@@ -59,15 +59,15 @@ def proposer(
     return order[(round + tick) % len(order)]
 
 
-def round_patience_s(timeout_s: int) -> int:
+def round_timeout_s(timeout_s: int) -> int:
     """Return the round timeout: the seconds that a leader has before the next round begins.
 
     The timeout is a twentieth of the phase timeout, which allows for many failed rounds. The lower bound keeps rounds
     longer than the message latency. The upper bound limits the wait for an offline leader.
     """
-    return max(MIN_PATIENCE_S, min(MAX_PATIENCE_S, timeout_s // PATIENCE_SHARE))
+    return max(MIN_ROUND_TIMEOUT_S, min(MAX_ROUND_TIMEOUT_S, timeout_s // ROUND_TIMEOUT_DIVISOR))
 
 
 def round_at(elapsed_s: float, timeout_s: int) -> Round:
     """Return the round that is current `elapsed_s` seconds after the phase started."""
-    return Round(int(max(0.0, elapsed_s) // round_patience_s(timeout_s)))
+    return Round(int(max(0.0, elapsed_s) // round_timeout_s(timeout_s)))

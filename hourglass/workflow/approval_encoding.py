@@ -5,7 +5,7 @@ An externally owned account approves with its 65-byte signature (r, s, v). A con
 """
 
 from hourglass.workflow import abi
-from hourglass.workflow.identifiers import WORD_BYTES, Address, address_in
+from hourglass.workflow.identifiers import WORD_BYTES, Address, to_address
 
 SIGNATURE_BYTES = 65
 MAX_CONTRACT_SIGNATURE_BYTES = 2_048
@@ -36,7 +36,7 @@ def contract_approval(account: Address | str, signature: bytes = b"") -> bytes:
         raise ValueError(
             f"the signature has {len(signature):,} bytes, but the limit is {MAX_CONTRACT_SIGNATURE_BYTES:,}"
         )
-    return abi.encode(CONTRACT_APPROVAL, (address_in(account), signature))
+    return abi.encode(CONTRACT_APPROVAL, (to_address(account), signature))
 
 
 def decode_contract_approval(approval: bytes) -> tuple[Address, bytes] | None:
@@ -60,7 +60,7 @@ def with_standard_v(approval: bytes) -> bytes:
     return approval
 
 
-def normalized(approval: bytes) -> bytes:
+def normalize_signature(approval: bytes) -> bytes:
     """Rewrite a key's signature to the form that every release of the contracts accepts: low s, v 27 or 28.
 
     Accepts v 0 or 1, the 64-byte form of EIP-2098, and the high s that key management services return.

@@ -16,7 +16,7 @@ from hourglass.workflow.identifiers import Address, BasisPoints
 from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer
-from hourglass.workflow.schedules import seconds_in
+from hourglass.workflow.schedules import parse_uint32_seconds
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent, leaves_of
 from hourglass.workflow.value_codecs import ValueType
 
@@ -80,12 +80,12 @@ class Phase(PhaseReference[T]):
     """
 
 
-LEAST_LOOK_S = 1
-MOST_LOOK_S = 3_600
+MIN_CHECK_INTERVAL_S = 1
+MAX_CHECK_INTERVAL_S = 3_600
 """The maximum `look_every`. With longer intervals, operators would rarely see the condition hold at the same time."""
 
 
-def look_every_s(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:
+def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:
     """Validate the `look_every` option and return it in seconds, or None if unset. Raises DefinitionError."""
     if given is None:
         return None
@@ -94,17 +94,17 @@ def look_every_s(given: Duration | None, mode: TriggerMode, timeout_s: int, wher
             f"{where}: `look_every` only applies to operators, but a source triggers this phase: "
             "remove one of the two."
         )
-    every_s = seconds_in(given, f"{where}, its `look_every`")
-    max_s = min(MOST_LOOK_S, timeout_s)
-    if not LEAST_LOOK_S <= every_s <= max_s:
+    every_s = parse_uint32_seconds(given, f"{where}, its `look_every`")
+    max_s = min(MAX_CHECK_INTERVAL_S, timeout_s)
+    if not MIN_CHECK_INTERVAL_S <= every_s <= max_s:
         raise DefinitionError(
-            f"{where}: its `look_every` is {every_s} s; it must be {LEAST_LOOK_S} to {max_s} s"
+            f"{where}: its `look_every` is {every_s} s; it must be {MIN_CHECK_INTERVAL_S} to {max_s} s"
             + (", within its timeout." if max_s == timeout_s else ".")
         )
     return every_s
 
 
-MAX_KEPT = 1_024
+CONDITION_CACHE_SIZE = 1_024
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,32 +127,34 @@ def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
 
 
 @dataclass(slots=True)
-class LatestConditions:
+class ConditionCache:
     """A cache of the conditions that `when` functions returned, including their `where` filters.
 
     An event may arrive weeks later, when the RPC endpoint may have pruned the state that `when` read.
     """
 
-    _kept: BoundedCache[tuple[object, ...], Condition] = field(default_factory=lambda: BoundedCache(MAX_KEPT))
+    _conditions: BoundedCache[tuple[object, ...], Condition] = field(
+        default_factory=lambda: BoundedCache(CONDITION_CACHE_SIZE)
+    )
 
     def keep(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
         """Cache the condition for this phase attempt, and return it."""
-        self._kept[_attempt(phase, context)] = given
+        self._conditions[_attempt_cache_key(phase, context)] = given
         return given
 
     def last(self, phase: Phase[Any], context: Context) -> Condition | None:
         """Return the cached condition for this phase attempt, or None if it is not cached."""
-        return self._kept.get(_attempt(phase, context))
+        return self._conditions.get(_attempt_cache_key(phase, context))
 
 
-def _attempt(phase: Phase[Any], context: Context) -> tuple[object, ...]:
+def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...]:
     # After a reorg the same attempt may start in another block or with other inputs.
     start_block = None if context.reader is None else (context.reader.block, context.reader.time)
     inputs = hash((context.payload, *context.results.items()))
     return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
 
 
-async def condition_from_code(phase: Phase[Any], context: Context) -> object:
+async def evaluate_when(phase: Phase[Any], context: Context) -> object:
     """Call the phase's `when` function and return its result, awaiting it if necessary. Exceptions propagate."""
     assert phase.when is not None, "the phase has a static condition"
     given = phase.when(context)

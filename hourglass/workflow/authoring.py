@@ -14,7 +14,7 @@ from hourglass.workflow.authored_phase import (
     PhaseSettings,
     Watch,
     When,
-    look_every_s,
+    parse_check_interval,
 )
 from hourglass.workflow.compiling import compile_workflow
 from hourglass.workflow.context import Context, TaskHandler
@@ -24,34 +24,34 @@ from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
 from hourglass.workflow.phase_arguments import (
     Duration,
     avs_address,
-    basis_points,
-    consumers,
-    hash_only,
-    known_options,
-    listed,
+    check_handler_signature,
+    check_option_names,
     operator_set_number,
-    own_metadata,
-    returned,
-    seconds,
-    takes_context,
-    whole,
+    parse_consumers,
+    parse_seconds,
+    parse_stored_option,
+    parse_threshold,
+    require_int,
+    require_metadata_bytes,
+    require_phase_list,
+    return_annotation,
 )
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer, Weighed, stake_weighted_median
-from hourglass.workflow.series import Series, encode_continuous, series_of
+from hourglass.workflow.series import Series, encode_continuous, series_codec
 from hourglass.workflow.start_rules import AutomaticStarts
-from hourglass.workflow.streams import Latest, latest_of
+from hourglass.workflow.streams import Latest, latest_codec
 from hourglass.workflow.trigger_conditions import Condition, DecidedByCode
 from hourglass.workflow.trigger_encoding import encode, is_filtered
-from hourglass.workflow.triggers import condition_of
+from hourglass.workflow.triggers import to_condition
 from hourglass.workflow.value_codecs import INT, ValueType, value_type_of
 
 T = TypeVar("T")
-KEPT = ("all", "latest")
+KEEP_MODES = ("all", "latest")
 """The valid values of a CONTINUOUS phase's `keep` option."""
 
 
-class Shared(TypedDict, total=False):
+class PhaseKeywords(TypedDict, total=False):
     """Keyword options accepted by every phase, including `Workflow.combine`. See `Workflow` for their meaning."""
 
     avs: Address | str | None
@@ -62,7 +62,7 @@ class Shared(TypedDict, total=False):
     deliver_to: Consumer | Address | str | Sequence[Consumer | Address | str] | None
 
 
-class Common(Shared, total=False):
+class DecoratorKeywords(PhaseKeywords, total=False):
     """Keyword options accepted by every phase decorator. See `Workflow` for their meaning."""
 
     after: Sequence[Phase[Any] | str]
@@ -160,7 +160,7 @@ class Workflow(AutomaticStarts):
         threshold: str | int,
         timeout: Duration,
         metadata: bytes = b"",
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[T]]:
         """Add an IMMEDIATE phase, in which every operator runs a deterministic handler and signs the result.
 
@@ -186,9 +186,9 @@ class Workflow(AutomaticStarts):
         """
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            base_phase = _phase(PhaseType.IMMEDIATE, handler, operator_set, threshold, timeout, common)
+            base_phase = _build_phase(PhaseType.IMMEDIATE, handler, operator_set, threshold, timeout, common)
             return self._add(
-                replace(base_phase, metadata=own_metadata(metadata, f"phase {base_phase.name!r}"))
+                replace(base_phase, metadata=require_metadata_bytes(metadata, f"phase {base_phase.name!r}"))
             )
 
         return decorate
@@ -200,7 +200,7 @@ class Workflow(AutomaticStarts):
         threshold: str | int,
         timeout: Duration,
         reduce: Reducer[T],
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[T]]:
         """Add a COORDINATION phase, in which operators make their own observations and agree on one value.
 
@@ -230,7 +230,9 @@ class Workflow(AutomaticStarts):
         _check_reducer(reduce)
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            base_phase = _phase(PhaseType.COORDINATION, handler, operator_set, threshold, timeout, common)
+            base_phase = _build_phase(
+                PhaseType.COORDINATION, handler, operator_set, threshold, timeout, common
+            )
             return self._add(
                 replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name]))
             )
@@ -247,7 +249,7 @@ class Workflow(AutomaticStarts):
         interval: Duration,
         updates: int = 0,
         keep: Literal["all"] = "all",
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[int]], Phase[Series[int]]]: ...
 
     @overload
@@ -261,7 +263,7 @@ class Workflow(AutomaticStarts):
         updates: int = 0,
         reduce: Reducer[T],
         keep: Literal["all"] = "all",
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[Series[T]]]: ...
 
     @overload
@@ -274,7 +276,7 @@ class Workflow(AutomaticStarts):
         interval: Duration,
         keep: Literal["latest"],
         deliver_when: UpdateRule | None = None,
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[int]], Phase[Latest[int]]]: ...
 
     @overload
@@ -288,7 +290,7 @@ class Workflow(AutomaticStarts):
         reduce: Reducer[T],
         keep: Literal["latest"],
         deliver_when: UpdateRule | None = None,
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[Latest[T]]]: ...
 
     def continuous(
@@ -302,7 +304,7 @@ class Workflow(AutomaticStarts):
         reduce: Reducer[Any] = stake_weighted_median,
         keep: str = "all",
         deliver_when: UpdateRule | None = None,
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[Any]], Phase[Any]]:
         """Add a CONTINUOUS phase, in which operators observe and agree on a value at a fixed interval.
 
@@ -338,21 +340,23 @@ class Workflow(AutomaticStarts):
         _check_reducer(reduce)
 
         def decorate(handler: Handler[Any]) -> Phase[Any]:
-            base_phase = _phase(PhaseType.CONTINUOUS, handler, operator_set, threshold, timeout, common)
+            base_phase = _build_phase(PhaseType.CONTINUOUS, handler, operator_set, threshold, timeout, common)
             where, keeps_latest = f"phase {base_phase.name!r}", keep == "latest"
-            if keep not in KEPT:
+            if keep not in KEEP_MODES:
                 raise DefinitionError(f'{where}: `keep` is "all" or "latest".')
             if keeps_latest:
                 _check_stream(base_phase, deliver_when)
             elif deliver_when is not None:
                 raise DefinitionError(f'{where}: `deliver_when` is for phases with keep="latest".')
-            interval_s = seconds(interval, where, "its interval")
+            interval_s = parse_seconds(interval, where, "its interval")
             try:
                 metadata = encode_continuous(interval_s, updates, reduce.name, keeps_latest, deliver_when)
             except ValueError as error:
                 detail = f"{where}: its interval or updates are out of range: {error}."
                 raise DefinitionError(detail, "ContinuousMetadataMalformed") from error
-            result_type: ValueType[Any] = (latest_of if keeps_latest else series_of)(base_phase.value_type)
+            result_type: ValueType[Any] = (latest_codec if keeps_latest else series_codec)(
+                base_phase.value_type
+            )
             return self._add(replace(base_phase, reducer=reduce, result_type=result_type, metadata=metadata))
 
         return decorate
@@ -369,7 +373,7 @@ class Workflow(AutomaticStarts):
         look_every: Duration | None = None,
         skip_if_unmet: bool = False,
         metadata: bytes = b"",
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[T]]:
         """Add a CONDITIONAL phase, which runs a deterministic handler once a trigger condition holds.
 
@@ -413,26 +417,28 @@ class Workflow(AutomaticStarts):
         modes = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            base_phase = _phase(PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common)
+            base_phase = _build_phase(
+                PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common
+            )
             where, mode = f"phase {base_phase.name!r}", modes.get(triggered_by)
             if mode is None:
                 raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
             if watch is not None:
                 if not inspect.iscoroutinefunction(watch):
                     raise DefinitionError(f"{where}: write its watch as `async def`.")
-                takes_context(watch, where)
-            condition, in_code = _defined(when)
+                check_handler_signature(watch, where)
+            condition, in_code = _split_condition(when)
             if in_code is not None:
                 _check_when(in_code, mode, where)
             gated = replace(
                 base_phase,
-                metadata=own_metadata(metadata, where),
+                metadata=require_metadata_bytes(metadata, where),
                 watch=watch,
                 trigger_condition=encode(condition),
                 when=in_code,
                 trigger_mode=mode,
                 skip_if_unmet=skip_if_unmet,
-                look_every_s=look_every_s(look_every, mode, base_phase.settings.timeout_s, where),
+                look_every_s=parse_check_interval(look_every, mode, base_phase.settings.timeout_s, where),
             )
             return self._add(gated)
 
@@ -445,7 +451,7 @@ class Workflow(AutomaticStarts):
         threshold: str | int,
         timeout: Duration,
         metadata: bytes = b"",
-        **common: Unpack[Common],
+        **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[T]]:
         """Add an AGGREGATION phase, whose deterministic handler combines the results of the phases in `after`.
 
@@ -471,13 +477,15 @@ class Workflow(AutomaticStarts):
         """
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            base_phase = _phase(PhaseType.AGGREGATION, handler, operator_set, threshold, timeout, common)
+            base_phase = _build_phase(
+                PhaseType.AGGREGATION, handler, operator_set, threshold, timeout, common
+            )
             if not base_phase.settings.after:
                 raise DefinitionError(
                     f"phase {base_phase.name!r}: an AGGREGATION phase needs phases in `after`."
                 )
             return self._add(
-                replace(base_phase, metadata=own_metadata(metadata, f"phase {base_phase.name!r}"))
+                replace(base_phase, metadata=require_metadata_bytes(metadata, f"phase {base_phase.name!r}"))
             )
 
         return decorate
@@ -491,7 +499,7 @@ class Workflow(AutomaticStarts):
         operator_set: int,
         threshold: str | int,
         timeout: Duration,
-        **shared: Unpack[Shared],
+        **shared: Unpack[PhaseKeywords],
     ) -> Phase[T]:
         """Add an AGGREGATION phase that applies a reducer to other phases' results, without a handler.
 
@@ -521,7 +529,7 @@ class Workflow(AutomaticStarts):
             ```
         """
         _check_reducer(reduce)
-        phases = listed(of, f"phase {name!r}", "of")
+        phases = require_phase_list(of, f"phase {name!r}", "of")
 
         async def combined(ctx: Context) -> T:
             results = [ctx.result(phase) for phase in phases if ctx.has_result(phase)]
@@ -532,13 +540,13 @@ class Workflow(AutomaticStarts):
         if any(phase.result_type != phases[0].result_type for phase in phases):
             raise DefinitionError(f"phase {name!r}: the phases in `of` have results of different types.")
         combined.__annotations__["return"] = phases[0].result_type.python_type
-        base_phase: Phase[T] = _phase(
+        base_phase: Phase[T] = _build_phase(
             PhaseType.AGGREGATION,
             combined,
             operator_set,
             threshold,
             timeout,
-            Common(name=name, after=phases, **shared),
+            DecoratorKeywords(name=name, after=phases, **shared),
             phases[0].result_type,
         )
         return self._add(replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name])))
@@ -610,7 +618,9 @@ class Workflow(AutomaticStarts):
                 f"workflow {self.name!r} has only a handler for TaskMailbox tasks and no phases: agents serve it "
                 "without registration, and it can't be executed."
             )
-        return compile_workflow(self.name, seconds(self.timeout, "the workflow", "its timeout"), self.phases)
+        return compile_workflow(
+            self.name, parse_seconds(self.timeout, "the workflow", "its timeout"), self.phases
+        )
 
     def _add(self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
@@ -620,35 +630,35 @@ class Workflow(AutomaticStarts):
         return numbered
 
 
-def _phase(
+def _build_phase(
     phase_type: PhaseType,
     handler: Handler[T],
     operator_set: int,
     threshold: str | int,
     timeout: Duration,
-    common: Common,
+    common: DecoratorKeywords,
     value_type: ValueType[T] | None = None,
 ) -> Phase[T]:
     given_name = common.get("name")
     name = given_name if given_name is not None else getattr(handler, "__name__", "")
     where = f"phase {name!r}"
-    known_options(common, Common.__annotations__, where)
+    check_option_names(common, DecoratorKeywords.__annotations__, where)
     if not inspect.iscoroutinefunction(handler):
         raise DefinitionError(f"{where}: write its handler as `async def`.")
-    takes_context(handler, where)
-    codec = value_type or value_type_of(returned(handler, where), f"the handler of {where}")
-    local_consumer, remote_consumers = consumers(common.get("deliver_to"), where)
+    check_handler_signature(handler, where)
+    codec = value_type or value_type_of(return_annotation(handler, where), f"the handler of {where}")
+    local_consumer, remote_consumers = parse_consumers(common.get("deliver_to"), where)
     settings = PhaseSettings(
         operator_set=operator_set_number(operator_set, where),
-        threshold=basis_points(threshold, where),
-        timeout_s=seconds(timeout, where, "its timeout"),
-        after=listed(common.get("after", ()), where, "after"),
+        threshold=parse_threshold(threshold, where),
+        timeout_s=parse_seconds(timeout, where, "its timeout"),
+        after=require_phase_list(common.get("after", ()), where, "after"),
         avs=avs_address(common.get("avs"), where),
-        required_stake=whole(common.get("required_stake", 0), where, "required stake"),
-        attempts=whole(common.get("attempts", 1), where, "attempts"),
+        required_stake=require_int(common.get("required_stake", 0), where, "required stake"),
+        attempts=require_int(common.get("attempts", 1), where, "attempts"),
         on_failure=common.get("on_failure", "fail"),
         # Default to storing the hash if there is a consumer, which receives the result in calldata.
-        hash_only=hash_only(
+        hash_only=parse_stored_option(
             common.get("stored", "hash" if local_consumer or remote_consumers else "bytes"), where
         ),
         consumer=local_consumer,
@@ -665,11 +675,11 @@ def _phase(
     )
 
 
-def _defined(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
+def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
     """Split `when` into the condition stored on-chain and, if that is a placeholder, the function that computes it."""
     if callable(when):
         return DecidedByCode(), when
-    condition = condition_of(when)
+    condition = to_condition(when)
     return (DecidedByCode(), FixedCondition(condition)) if is_filtered(condition) else (condition, None)
 
 

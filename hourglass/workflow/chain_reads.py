@@ -13,7 +13,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.durations import whole_seconds
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, address_in
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, to_address
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,10 +151,10 @@ class ChainReader:
             balance = await ctx.chain.call(token, "balanceOf(address)(uint256)", holder)
             ```
         """
-        to, signature = address_in(contract), abi_signatures.function(function)
-        data = await self._noting(self.source.call(to, signature.calldata(arguments)))
+        to, signature = to_address(contract), abi_signatures.function(function)
+        data = await self._record_failure(self.source.call(to, signature.calldata(arguments)))
         try:
-            return signature.answer(data)
+            return signature.decode_return_data(data)
         except ValueError as error:
             problem = "nothing" if not data else f"another type: {error}"
             raise ContractError(f"{signature.signature} on {to} returned {problem}") from error
@@ -172,7 +172,7 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address is invalid.
         """
-        return await self._noting(self.source.balance(address_in(account)))
+        return await self._record_failure(self.source.balance(to_address(account)))
 
     async def events(
         self,
@@ -208,20 +208,20 @@ class ChainReader:
             volume = sum(transfer.args()[2] for transfer in transfers)
             ```
         """
-        emitter, signature = address_in(contract), abi_signatures.event(event)
+        emitter, signature = to_address(contract), abi_signatures.event(event)
         if (since is None) == (within is None):
             raise ValueError("give either `within`, a duration, or `since`, a number of blocks")
         if within is not None:
             seconds = whole_seconds(within)
             if seconds < 1:
                 raise ValueError(f"`within` must be at least 1 second, not {within!r}")
-            since = await self._noting(self.source.blocks_within(seconds))
+            since = await self._record_failure(self.source.blocks_within(seconds))
         if type(since) is not int or since < 1:
             raise ValueError(f"`since` must be a number of blocks from 1, not {since!r}")
-        logs = await self._noting(self.source.logs(emitter, signature.topics(filters), since))
+        logs = await self._record_failure(self.source.logs(emitter, signature.topics(filters), since))
         return tuple(replace(log, signature=event) for log in logs)
 
-    async def _noting(self, read: Awaitable[T]) -> T:
+    async def _record_failure(self, read: Awaitable[T]) -> T:
         try:
             return await read
         except ChainReadError as error:
@@ -229,35 +229,35 @@ class ChainReader:
             raise
 
 
-AnswerQuestions = Callable[[list[Any]], Awaitable[dict[str, Any]]]
+ChainReadTransport = Callable[[list[Any]], Awaitable[dict[str, Any]]]
 
 
 @dataclass(frozen=True, slots=True)
 class RemoteChainSource:
     """A `ChainSource` that forwards reads to another process."""
 
-    ask: AnswerQuestions
+    send_request: ChainReadTransport
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Forward a contract call to the agent."""
-        return bytes(await self._asked("call", bytes(to), data))
+        return bytes(await self._request("call", bytes(to), data))
 
     async def balance(self, account: Address) -> int:
         """Forward a balance query to the agent."""
-        return int.from_bytes(await self._asked("balance", bytes(account)), "big")
+        return int.from_bytes(await self._request("balance", bytes(account)), "big")
 
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], blocks: int
     ) -> tuple[SeenEvent, ...]:
         """Forward a log query to the agent."""
-        return tuple(map(unpack_event, await self._asked("logs", bytes(emitter), list(topics), blocks)))
+        return tuple(map(unpack_event, await self._request("logs", bytes(emitter), list(topics), blocks)))
 
     async def blocks_within(self, seconds: int) -> int:
         """Request the number of blocks in the last `seconds` seconds from the agent."""
-        return int(await self._asked("blocks_within", seconds))
+        return int(await self._request("blocks_within", seconds))
 
-    async def _asked(self, *request: Any) -> Any:
-        match await self.ask(list(request)):
+    async def _request(self, *request: Any) -> Any:
+        match await self.send_request(list(request)):
             case {"value": value}:
                 return value
             case {"refused": str(detail)}:
@@ -268,17 +268,17 @@ class RemoteChainSource:
                 raise TypeError(f"{other!r} is not a valid response to a chain read")
 
 
-async def answered(source: ChainSource, request: Sequence[Any]) -> dict[str, Any]:
+async def serve_chain_read(source: ChainSource, request: Sequence[Any]) -> dict[str, Any]:
     """Serve one chain read request from a handler process, encoding the value or the error as the response."""
     try:
-        return {"value": await _value(source, request)}
+        return {"value": await _perform_read(source, request)}
     except ContractError as error:
         return {"refused": str(error)}
     except ChainReadError as error:
         return {"reason": error.reason.code, "detail": error.detail}
 
 
-async def _value(source: ChainSource, request: Sequence[Any]) -> Any:
+async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
     match request:
         case ["call", bytes(to), bytes(data)]:
             return await source.call(Address(to), data)

@@ -21,18 +21,18 @@ from hourglass.workflow.series import decode_continuous, tick_schedule_of
 from hourglass.workflow.streams import MAX_VALUES_PER_S
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode, decode_filtered, encode_filtered
-from hourglass.workflow.trigger_rules import awaited_deliveries, reads_data
-from hourglass.workflow.triggers import condition_of
+from hourglass.workflow.trigger_rules import awaited_deliveries, needs_offchain_data
+from hourglass.workflow.triggers import to_condition
 from hourglass.workflow.validation import validate
 
-SHORTEST_LIST_BYTES = 3 * WORD
+MIN_LIST_BYTES = 3 * WORD
 """The ABI-encoded size of a one-item list: an offset, a length and the item."""
 POLICIES = {"fail": FailurePolicy.FAIL_EXECUTION, "continue": FailurePolicy.CONTINUE}
 
 
 def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) -> WorkflowDefinition:
     """Compile and validate a workflow. Raises DefinitionError if the workflow is invalid or could never complete."""
-    compiled = tuple(_compiled(phase, phases) for phase in phases)
+    compiled = tuple(_compile_phase(phase, phases) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
     _check_values_per_second(definition)
@@ -42,18 +42,21 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
                 phase, decode(compiled_phase.trigger_condition, compiled_phase.dependencies), definition
             )
         if isinstance(phase.when, FixedCondition):
-            check_given(phase.when.condition, phase, definition)
-        _check_room(phase, compiled_phase)
+            validate_dynamic_condition(phase.when.condition, phase, definition)
+        _check_tick_value_size(phase, compiled_phase)
         _check_fallback_type(phase, compiled_phase, phases)
     return definition
 
 
-def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinition:
+def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinition:
     settings = phase.settings
     if isinstance(settings.on_failure, str) and settings.on_failure in POLICIES:
         policy, fallback = POLICIES[settings.on_failure], NO_FALLBACK
     else:
-        policy, fallback = FailurePolicy.FALLBACK, _index(phase, "on_failure", settings.on_failure, phases)
+        policy, fallback = (
+            FailurePolicy.FALLBACK,
+            _resolve_phase_index(phase, "on_failure", settings.on_failure, phases),
+        )
     if settings.attempts < 1:
         raise DefinitionError(
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
@@ -62,7 +65,9 @@ def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinitio
         name=phase.name,
         phase_type=phase.phase_type,
         timeout_s=settings.timeout_s,
-        dependencies=tuple(_index(phase, "after", dependency, phases) for dependency in settings.after),
+        dependencies=tuple(
+            _resolve_phase_index(phase, "after", dependency, phases) for dependency in settings.after
+        ),
         trigger_condition=phase.trigger_condition,
         operator_set_id=settings.operator_set,
         metadata=phase.metadata,
@@ -82,7 +87,7 @@ def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinitio
     )
 
 
-def _index(
+def _resolve_phase_index(
     phase: Phase[Any], option: str, other: Phase[Any] | str, phases: Sequence[Phase[Any]]
 ) -> PhaseIndex:
     """Return the index of the phase that `option` refers to, by name or object. Raises DefinitionError if unknown."""
@@ -97,13 +102,13 @@ def _index(
     raise DefinitionError(f"{where} names {other.name!r}, a phase of another workflow.")
 
 
-def check_given(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:
+def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:
     """Validate a condition returned by a phase's `when` function, using the rules for static conditions.
 
     Raises DefinitionError if the condition is invalid.
     """
     try:
-        condition = condition_of(given)
+        condition = to_condition(given)
         decode_filtered(*encode_filtered(condition), definition.phases[phase.index].dependencies)
     except DefinitionError as error:
         raise DefinitionError(f"phase {phase.name!r}: {error.detail}", error.rule) from error
@@ -115,7 +120,7 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
     """Raise DefinitionError if the condition can never hold because the value or delivery it needs does not exist."""
     compiled = definition.phases[phase.index]
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
-    if by_operators and reads_data(condition) and phase.watch is None and not compiled.dependencies:
+    if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
         raise DefinitionError(
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
             "in `after` whose result is the value."
@@ -130,7 +135,7 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
             raise DefinitionError(
                 f'{message_prefix}, which only operators can check: remove `triggered_by="source"`.'
             )
-        for candidate_index in definition.stand_ins(index):
+        for candidate_index in definition.fallback_chain(index):
             candidate = definition.phases[candidate_index]
             if candidate.is_stream:
                 raise DefinitionError(
@@ -149,14 +154,14 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
                 raise DefinitionError(f"{message_prefix}, but {candidate.name!r} has no consumer{hint}.")
 
 
-def _check_room(phase: Phase[Any], compiled: PhaseDefinition) -> None:
+def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None:
     """Raise DefinitionError if a series has so many ticks that no list value fits, so every tick would be missed."""
     if not PLANS[compiled.phase_type].ticks or not phase.value_type.is_list:
         return
     schedule = tick_schedule_of(compiled.metadata, 0, compiled.timeout_s)
-    if schedule.largest_value < SHORTEST_LIST_BYTES:
+    if schedule.max_value_bytes < MIN_LIST_BYTES:
         raise DefinitionError(
-            f"phase {phase.name!r}: with {schedule.ticks} ticks each value has {schedule.largest_value} bytes, "
+            f"phase {phase.name!r}: with {schedule.ticks} ticks each value has {schedule.max_value_bytes} bytes, "
             "too few for a list: use fewer ticks, or return an int."
         )
 

@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.starting_event import StartingEvent, event_in, is_result, name_topics
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, is_result, name_topics
 from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
@@ -106,7 +106,7 @@ class Context:
         Raises:
             LookupError: The execution was not started by an event.
         """
-        event = event_in(self.payload)
+        event = decode_event_payload(self.payload)
         if event is None:
             raise LookupError("this execution was not started by an event")
         return event
@@ -152,7 +152,7 @@ class Context:
             KeyError: The phase is not in `after` and did not start this execution.
             TypeError: `phase` is a name instead of a `Phase`.
         """
-        raw = self._raw(phase)
+        raw = self._raw_result(phase)
         if raw is None:
             raise NoResultError(f"phase {phase.name!r} ended without a result")
         return phase.result_type.decode(raw)
@@ -169,7 +169,7 @@ class Context:
         Raises:
             KeyError: The phase is not in `after`.
         """
-        return self._raw(phase) is not None
+        return self._raw_result(phase) is not None
 
     def __reduce__(self) -> tuple[Any, ...]:
         # A handler may send its context to another process. Omit the phases, whose functions cannot be pickled, and the
@@ -177,12 +177,12 @@ class Context:
         excluded = ("phases", "reader")
         return Context, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
 
-    def _raw(self, phase: PhaseReference[T] | str) -> bytes | None:
+    def _raw_result(self, phase: PhaseReference[T] | str) -> bytes | None:
         if isinstance(phase, str):
             raise TypeError(f"use the phase itself, not its name {phase!r}: it has the result's type")
         if phase.workflow != self.workflow_name and (started_by := self._starting_result(phase)) is not None:
             return started_by
-        if self.phases and not any(_is_same(phase, own) for own in self.phases):
+        if self.phases and not any(_is_same_phase(phase, own) for own in self.phases):
             raise KeyError(
                 f"phase {phase.name!r} belongs to another workflow; if a file has two functions of "
                 "one name, give them different names"
@@ -193,14 +193,14 @@ class Context:
 
     def _starting_result(self, phase: PhaseReference[T]) -> bytes | None:
         """Return the result of another workflow's phase if that result started this execution, otherwise None."""
-        event = event_in(self.payload)
+        event = decode_event_payload(self.payload)
         if event is None or not is_result(event.topics):
             return None
         return event.raw_result if event.topics[-2:] == name_topics(phase.workflow, phase.name) else None
 
 
 @dataclass(frozen=True, slots=True)
-class ContextAhead(Context):
+class SpeculativeContext(Context):
     """The context for speculative execution, before the phase has started on-chain.
 
     Reading `chain` or `deadline` raises ChainReadError. The handler is then run again after the phase has started, even
@@ -212,19 +212,19 @@ class ContextAhead(Context):
 
     def __getattribute__(self, name: str) -> Any:
         if name in ("chain", "deadline"):
-            self._want(name)
+            self._deny_read(name)
         return object.__getattribute__(self, name)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        self._want("deadline")
+        self._deny_read("deadline")
         return ()
 
-    def _want(self, name: str) -> None:
+    def _deny_read(self, name: str) -> None:
         self.wanted.append(ChainReadError(Reason.NOT_AHEAD, f"The handler reads `ctx.{name}`."))
         raise self.wanted[-1]
 
 
-def _is_same(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:
+def _is_same_phase(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:
     # Compare by name, not identity: a workflow file that another module also imports is loaded twice.
     identity = phase.workflow, phase.index, phase.name, phase.result_type
     return identity == (own.workflow, own.index, own.name, own.result_type)

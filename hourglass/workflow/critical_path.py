@@ -20,33 +20,35 @@ class PhaseWindow:
     ends_s: int
 
 
-def latest_spans(definition: WorkflowDefinition) -> tuple[PhaseWindow, ...]:
+def worst_case_windows(definition: WorkflowDefinition) -> tuple[PhaseWindow, ...]:
     """Return each phase's latest start and end, assuming that every attempt uses its full timeout.
 
     A fallback starts after its primary phase has used all attempts, and dependent phases wait for both.
     """
-    return _spans(definition, lambda phase: phase.options.attempts * phase.timeout_s, with_fallbacks=True)
+    return _compute_windows(
+        definition, lambda phase: phase.options.attempts * phase.timeout_s, with_fallbacks=True
+    )
 
 
-def earliest_end_s(definition: WorkflowDefinition) -> int:
+def min_duration_s(definition: WorkflowDefinition) -> int:
     """Return the minimum duration of an execution, assuming that every series runs to its last tick."""
-    spans = _spans(definition, _least_s, with_fallbacks=False)
+    spans = _compute_windows(definition, _min_phase_duration_s, with_fallbacks=False)
     return max(span.ends_s for index, span in enumerate(spans) if index not in definition.fallbacks)
 
 
-def longest_s(definition: WorkflowDefinition) -> int:
+def max_duration_s(definition: WorkflowDefinition) -> int:
     """Return the maximum duration of an execution, in seconds."""
-    return max(span.ends_s for span in latest_spans(definition))
+    return max(span.ends_s for span in worst_case_windows(definition))
 
 
-def _least_s(phase: PhaseDefinition) -> int:
+def _min_phase_duration_s(phase: PhaseDefinition) -> int:
     if not PLANS[phase.phase_type].ticks:
         return 0
     schedule = tick_schedule_of(phase.metadata, 0, phase.timeout_s)
     return schedule.due(schedule.ticks)
 
 
-def _spans(
+def _compute_windows(
     definition: WorkflowDefinition, length_s: Callable[[PhaseDefinition], int], with_fallbacks: bool
 ) -> tuple[PhaseWindow, ...]:
     phases = definition.phases

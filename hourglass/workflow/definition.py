@@ -59,11 +59,11 @@ class PhaseOptions:
         return max(1, self.max_attempts)
 
 
-MOST_CONFIRMATIONS = 2**24 - 1
+MAX_CONFIRMATIONS = 2**24 - 1
 """The largest number of confirmations that fits in the contract's 24-bit field."""
-UNTIL_FINALIZED = MOST_CONFIRMATIONS
+UNTIL_FINALIZED = MAX_CONFIRMATIONS
 """The value of a consumer's `confirmations` that requires the result's block to be finalized."""
-USUAL_CONSUMER_GAS = 500_000
+DEFAULT_CONSUMER_GAS = 500_000
 """A consumer's default gas limit: enough to write three new storage slots and do some arithmetic."""
 
 
@@ -81,7 +81,7 @@ class Consumer:
     """
 
     account: Address
-    gas_limit: int = USUAL_CONSUMER_GAS
+    gas_limit: int = DEFAULT_CONSUMER_GAS
     """The gas limit of each call to the consumer. The account that submits the delivery pays for the gas."""
     chain_id: int | None = None
     """The ID of the destination chain, or None for the workflow's own chain."""
@@ -91,16 +91,16 @@ class Consumer:
     """
 
 
-KEEPS_LATEST = "keep=latest "
+STREAM_PREFIX = "keep=latest "
 """The prefix of the reducer name that marks a CONTINUOUS phase's metadata as a stream. The contract ignores the name
 and sees `updates` = 1, because the result holds one value.
 """
 
 
-def marks_stream(metadata: bytes) -> bool:
+def is_stream_metadata(metadata: bytes) -> bool:
     """Return True if a CONTINUOUS phase's metadata marks the phase as a stream (`keep="latest"`)."""
     updates, reducer = metadata[WORD_BYTES : 2 * WORD_BYTES], metadata[4 * WORD_BYTES :]
-    return int.from_bytes(updates, "big") == 1 and reducer.startswith(KEEPS_LATEST.encode())
+    return int.from_bytes(updates, "big") == 1 and reducer.startswith(STREAM_PREFIX.encode())
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +136,7 @@ class PhaseDefinition:
     @property
     def is_stream(self) -> bool:
         """True if this is a CONTINUOUS phase with `keep="latest"`."""
-        return self.phase_type is PhaseType.CONTINUOUS and marks_stream(self.metadata)
+        return self.phase_type is PhaseType.CONTINUOUS and is_stream_metadata(self.metadata)
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,10 +197,10 @@ class WorkflowDefinition:
             ended.update(ready)
         return True
 
-    def stand_ins(self, index: PhaseIndex) -> tuple[PhaseIndex, ...]:
+    def fallback_chain(self, index: PhaseIndex) -> tuple[PhaseIndex, ...]:
         """Return the phase's index followed by the indices of its chain of fallbacks."""
         fallback = self.phases[index].fallback
-        return (index,) if fallback is None else (index, *self.stand_ins(fallback))
+        return (index,) if fallback is None else (index, *self.fallback_chain(fallback))
 
     def with_hash_only(self, hash_only: frozenset[PhaseIndex]) -> "WorkflowDefinition":
         """Return a copy in which exactly the given phases are stored by hash."""
@@ -208,7 +208,7 @@ class WorkflowDefinition:
         return replace(self, phases=tuple(phases))
 
     @property
-    def is_plain(self) -> bool:
+    def has_default_options(self) -> bool:
         """True if the definition has no options or overall timeout, so that `registerWorkflow` can register it."""
         return self.execution_timeout_s == 0 and all(phase.options == PhaseOptions() for phase in self.phases)
 

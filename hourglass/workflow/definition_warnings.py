@@ -13,11 +13,11 @@ from typing import Any
 
 from hourglass.errors import HandlerError
 from hourglass.workflow.abi_signatures import event
-from hourglass.workflow.aggregator_order import MIN_PATIENCE_S, round_patience_s
+from hourglass.workflow.aggregator_order import MIN_ROUND_TIMEOUT_S, round_timeout_s
 from hourglass.workflow.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.rules import INDEXED
-from hourglass.workflow.critical_path import earliest_end_s, longest_s
+from hourglass.workflow.critical_path import max_duration_s, min_duration_s
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS
@@ -39,13 +39,13 @@ from hourglass.workflow.trigger_conditions import (
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.value_codecs import BOOL, INT
 
-ROUNDS = 2
+MIN_ROUNDS = 2
 """The minimum number of rounds that should fit in a phase, so that it survives an offline first leader."""
-SLOW_BLOCK_S = 12
+ETHEREUM_BLOCK_S = 12
 """Ethereum's block time in seconds. Most other chains are faster."""
-READS = "result"
-ASKS_APPROVAL = "approved_by"
-ASKS = frozenset({"has_result", "NoResultError"})
+RESULT_METHOD = "result"
+APPROVAL_FUNCTION = "approved_by"
+RESULT_GUARD_NAMES = frozenset({"has_result", "NoResultError"})
 
 
 class Severity(Enum):
@@ -73,18 +73,18 @@ class Finding:
 
 def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding, ...]:
     """Return the warnings for a workflow, given its compiled definition."""
-    findings = [*_overall(definition)]
+    findings = [*_warn_overall_timeout(definition)]
     for phase, phase_definition in zip(workflow.phases, definition.phases, strict=True):
         for rule, texts in (
-            ("any_stake", _any_stake(phase_definition)),
-            ("reducer_any_stake", _reducer_any_stake(phase)),
-            ("little_time", _little_time(phase_definition)),
-            ("result_may_be_missing", _missing_results(phase, phase_definition, workflow, definition)),
-            ("never_one_word", _never_one_word(phase, phase_definition, workflow)),
-            ("unwatched_approvals", _unwatched_approvals(phase, phase_definition)),
-            ("skipped_if_late", _skipped_if_late(phase, phase_definition, workflow)),
-            ("unfit_reducer", _unfit_reducer(phase)),
-            (INDEXED.name, _unmarked_events(phase)),
+            ("any_stake", _warn_no_threshold(phase_definition)),
+            ("reducer_any_stake", _warn_manipulable_reducer(phase)),
+            ("little_time", _warn_short_timeout(phase_definition)),
+            ("result_may_be_missing", _warn_unchecked_results(phase, phase_definition, workflow, definition)),
+            ("never_one_word", _warn_non_numeric_comparison(phase, phase_definition, workflow)),
+            ("unwatched_approvals", _warn_unwatched_approvals(phase, phase_definition)),
+            ("skipped_if_late", _warn_skipped_if_slow(phase, phase_definition, workflow)),
+            ("unfit_reducer", _warn_reducer_type(phase)),
+            (INDEXED.name, _warn_unmarked_events(phase)),
         ):
             findings += [Finding(Severity.WARNING, rule, text, phase.index) for text in texts]
     return tuple(findings)
@@ -93,11 +93,11 @@ def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding,
 # ── Time ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _overall(definition: WorkflowDefinition) -> Iterator[Finding]:
+def _warn_overall_timeout(definition: WorkflowDefinition) -> Iterator[Finding]:
     limit_s = definition.execution_timeout_s
     if not limit_s:
         return
-    min_s, max_s = earliest_end_s(definition), longest_s(definition)
+    min_s, max_s = min_duration_s(definition), max_duration_s(definition)
     if limit_s <= min_s:
         text = (
             f"Its series take {min_s} s one after another, but the execution ends after {limit_s} "
@@ -112,49 +112,49 @@ def _overall(definition: WorkflowDefinition) -> Iterator[Finding]:
         yield Finding(Severity.WARNING, "overall_timeout", text)
 
 
-def _little_time(phase: PhaseDefinition) -> Iterator[str]:
+def _warn_short_timeout(phase: PhaseDefinition) -> Iterator[str]:
     plan = PLANS[phase.phase_type]
     if plan.ticks:
-        yield from _little_tick_time(tick_schedule_of(phase.metadata, 0, phase.timeout_s))
-    elif plan.observes and phase.timeout_s < ROUNDS * round_patience_s(phase.timeout_s):
+        yield from _warn_short_ticks(tick_schedule_of(phase.metadata, 0, phase.timeout_s))
+    elif plan.observes and phase.timeout_s < MIN_ROUNDS * round_timeout_s(phase.timeout_s):
         yield (
-            f"A leader has {round_patience_s(phase.timeout_s)} s before the next one takes over, "
+            f"A leader has {round_timeout_s(phase.timeout_s)} s before the next one takes over, "
             f"and the phase has {phase.timeout_s} s: if the first one is down, there is no time for a "
             "second."
         )
-    elif phase.timeout_s < MIN_PATIENCE_S:
+    elif phase.timeout_s < MIN_ROUND_TIMEOUT_S:
         yield (
             f"It has {phase.timeout_s} s for its handler, the signatures and a transaction, which is "
             "too short for most chains."
         )
 
 
-def _little_tick_time(schedule: TickSchedule) -> Iterator[str]:
-    if schedule.interval_s < ROUNDS * MIN_PATIENCE_S:
+def _warn_short_ticks(schedule: TickSchedule) -> Iterator[str]:
+    if schedule.interval_s < MIN_ROUNDS * MIN_ROUND_TIMEOUT_S:
         yield (
-            f"Its ticks are {schedule.interval_s} s apart, and a leader has {MIN_PATIENCE_S} s "
+            f"Its ticks are {schedule.interval_s} s apart, and a leader has {MIN_ROUND_TIMEOUT_S} s "
             "before the next one takes over: if the first one is down, the tick is missed. An interval of "
-            f"{ROUNDS * MIN_PATIENCE_S} s leaves time for both."
+            f"{MIN_ROUNDS * MIN_ROUND_TIMEOUT_S} s leaves time for both."
         )
     last_due = schedule.due(schedule.ticks)
     left_s = schedule.deadline - last_due
-    if left_s < SLOW_BLOCK_S:
+    if left_s < ETHEREUM_BLOCK_S:
         yield (
             f"Its last tick is due after {last_due} s and the timeout is {schedule.deadline} s: that leaves {left_s} s "
-            f"for the series' transaction, and a block of Ethereum takes {SLOW_BLOCK_S} s. Set a timeout of "
-            f"{last_due + 2 * SLOW_BLOCK_S} s, or fewer updates."
+            f"for the series' transaction, and a block of Ethereum takes {ETHEREUM_BLOCK_S} s. Set a timeout of "
+            f"{last_due + 2 * ETHEREUM_BLOCK_S} s, or fewer updates."
         )
 
 
 # ── Stake ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _any_stake(phase: PhaseDefinition) -> Iterator[str]:
+def _warn_no_threshold(phase: PhaseDefinition) -> Iterator[str]:
     if phase.consensus_threshold == 0:
         yield "Its threshold is none: any single operator with stake can decide the result."
 
 
-def _reducer_any_stake(phase: Phase[Any]) -> Iterator[str]:
+def _warn_manipulable_reducer(phase: Phase[Any]) -> Iterator[str]:
     tolerance = stake_tolerance(phase)
     # A threshold of "none" is already reported by the `any_stake` rule.
     if tolerance is not None and tolerance.moved_by is MovedBy.ANY_STAKE and phase.settings.threshold:
@@ -164,10 +164,10 @@ def _reducer_any_stake(phase: Phase[Any]) -> Iterator[str]:
 # ── Missing results and mismatched types ────────────────────────────────────────────────────────────────
 
 
-def _missing_results(
+def _warn_unchecked_results(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow, definition: WorkflowDefinition
 ) -> Iterator[str]:
-    guaranteed = _sure_results(phase, phase_definition)
+    guaranteed = _guaranteed_results(phase, phase_definition)
     optional = [
         index
         for index in phase_definition.dependencies
@@ -176,8 +176,8 @@ def _missing_results(
     if not optional:
         return
     code = (phase.handler, phase.watch, phase.when)
-    names = set().union(*(_names_in(function) for function in code if function is not None))
-    if READS in names and not names & ASKS:
+    names = set().union(*(_names_used_by(function) for function in code if function is not None))
+    if RESULT_METHOD in names and not names & RESULT_GUARD_NAMES:
         listed = ", ".join(repr(workflow.phases[index].name) for index in optional)
         yield (
             f"{listed} may end without a result, but its handler never calls `has_result`: it would "
@@ -185,21 +185,21 @@ def _missing_results(
         )
 
 
-def _sure_results(phase: Phase[Any], phase_definition: PhaseDefinition) -> frozenset[PhaseIndex]:
+def _guaranteed_results(phase: Phase[Any], phase_definition: PhaseDefinition) -> frozenset[PhaseIndex]:
     """Return the dependencies that are guaranteed to have a result when the phase's condition holds."""
     if not phase_definition.trigger_condition or phase.when is not None or phase.watch is not None:
         return frozenset()
-    return _implied(decode(phase_definition.trigger_condition, phase_definition.dependencies))
+    return _results_implied_by(decode(phase_definition.trigger_condition, phase_definition.dependencies))
 
 
-def _implied(condition: Condition) -> frozenset[PhaseIndex]:
+def _results_implied_by(condition: Condition) -> frozenset[PhaseIndex]:
     match condition:
         case ResultCompare() | ResultDelivered():
             return frozenset({condition.phase_index})
         case AllOf(conditions):
-            return frozenset[PhaseIndex]().union(*map(_implied, conditions))
+            return frozenset[PhaseIndex]().union(*map(_results_implied_by, conditions))
         case AnyOf(conditions):
-            return frozenset.intersection(*map(_implied, conditions))
+            return frozenset.intersection(*map(_results_implied_by, conditions))
         case _:
             return frozenset()
 
@@ -211,7 +211,7 @@ def _may_lack_result(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
     return phase.fallback is not None and _may_lack_result(definition, phase.fallback)
 
 
-def _names_in(function: Callable[..., Any]) -> set[str]:
+def _names_used_by(function: Callable[..., Any]) -> set[str]:
     """Return all names used by a function and, transitively, by the functions of the same module that it references."""
     names: set[str] = set()
     seen: set[CodeType] = set()
@@ -221,7 +221,7 @@ def _names_in(function: Callable[..., Any]) -> set[str]:
             case FunctionType() as current:
                 pending.append(current.__code__)
                 module_globals = current.__globals__
-                helpers = [module_globals.get(name) for name in _names_of(current.__code__)]
+                helpers = [module_globals.get(name) for name in _code_names(current.__code__)]
                 pending += [
                     helper
                     for helper in helpers
@@ -231,25 +231,25 @@ def _names_in(function: Callable[..., Any]) -> set[str]:
                 ]
             case CodeType() as code if code not in seen:
                 seen.add(code)
-                names |= _names_of(code)
+                names |= _code_names(code)
     return names
 
 
-def _names_of(code: CodeType) -> set[str]:
+def _code_names(code: CodeType) -> set[str]:
     """Return the names used by a code object and its nested functions."""
     inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
-    return set(code.co_names).union(*map(_names_of, inner))
+    return set(code.co_names).union(*map(_code_names, inner))
 
 
-def _never_one_word(
+def _warn_non_numeric_comparison(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
     """Warn if a condition compares a number with a result that is not an int or a bool, and so can never hold."""
-    for leaf in conditions_of(phase_definition):
+    for leaf in leaf_conditions(phase_definition):
         match leaf:
             case ResultCompare(index):
                 compared = workflow.phases[index]
-            case PriceThreshold() | OracleValue() if _takes_result(phase, phase_definition):
+            case PriceThreshold() | OracleValue() if _compares_first_dependency(phase, phase_definition):
                 compared = workflow.phases[phase_definition.dependencies[0]]
             case _:
                 continue
@@ -260,13 +260,13 @@ def _never_one_word(
             )
 
 
-def _skipped_if_late(
+def _warn_skipped_if_slow(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
     """Warn if a slow handler would cause a skip, because the contract cannot tell which result is being compared."""
-    if not phase_definition.options.skip_if_unmet or not _takes_result(phase, phase_definition):
+    if not phase_definition.options.skip_if_unmet or not _compares_first_dependency(phase, phase_definition):
         return
-    if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in conditions_of(phase_definition)):
+    if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaf_conditions(phase_definition)):
         name = workflow.phases[phase_definition.dependencies[0]].name
         yield (
             f"Its condition compares a value that operators take from {name!r}, so the contract can't distinguish "
@@ -275,19 +275,19 @@ def _skipped_if_late(
         )
 
 
-def _unmarked_events(phase: Phase[Any]) -> Iterator[str]:
+def _warn_unmarked_events(phase: Phase[Any]) -> Iterator[str]:
     """Warn about `where` filters whose event signature does not show which parameters are indexed.
 
     Event signatures inside handlers are checked by `code_review`.
     """
     leaves = leaves_of(phase.when.condition) if isinstance(phase.when, FixedCondition) else ()
     for leaf in leaves:
-        if isinstance(leaf, FilteredEvent) and not event(leaf.signature).marks_indexed:
+        if isinstance(leaf, FilteredEvent) and not event(leaf.signature).has_known_indexing:
             yield f"`{leaf.signature}` {INDEXED.why}: {INDEXED.remedy}."
 
 
-def _unfit_reducer(phase: Phase[Any]) -> Iterator[str]:
-    problem = unfit(phase)
+def _warn_reducer_type(phase: Phase[Any]) -> Iterator[str]:
+    problem = reducer_type_error(phase)
     if problem is not None and phase.reducer is not None:
         yield (
             f"Its reducer {phase.reducer.name!r} can't combine values of type "
@@ -295,28 +295,28 @@ def _unfit_reducer(phase: Phase[Any]) -> Iterator[str]:
         )
 
 
-def _takes_result(phase: Phase[Any], phase_definition: PhaseDefinition) -> bool:
+def _compares_first_dependency(phase: Phase[Any], phase_definition: PhaseDefinition) -> bool:
     """Return True if the condition takes its value from the result of the first phase in `after`."""
     by_operators = phase_definition.options.trigger_mode is TriggerMode.OPERATORS
     return by_operators and phase.watch is None and bool(phase_definition.dependencies)
 
 
-def _unwatched_approvals(phase: Phase[Any], phase_definition: PhaseDefinition) -> Iterator[str]:
+def _warn_unwatched_approvals(phase: Phase[Any], phase_definition: PhaseDefinition) -> Iterator[str]:
     if phase.watch is not None or phase_definition.options.trigger_mode is not TriggerMode.OPERATORS:
         return
-    if phase.when is not None and ASKS_APPROVAL in _names_in(phase.when):
+    if phase.when is not None and APPROVAL_FUNCTION in _names_used_by(phase.when):
         yield (
             "Its condition may need approvals, which operators only get from `watch`: add one that "
             "returns them."
         )
-    elif any(isinstance(leaf, MultiSig) for leaf in conditions_of(phase_definition)):
+    elif any(isinstance(leaf, MultiSig) for leaf in leaf_conditions(phase_definition)):
         yield (
             "Its condition requires approvals, which operators get only from `watch`: add a `watch` that returns "
             'them, or use triggered_by="source" to let a trigger source submit them.'
         )
 
 
-def conditions_of(phase: PhaseDefinition) -> Iterator[Condition]:
+def leaf_conditions(phase: PhaseDefinition) -> Iterator[Condition]:
     """Yield the leaves of the phase's trigger condition, if it has one."""
     if phase.trigger_condition:
         yield from leaves_of(decode(phase.trigger_condition, phase.dependencies))
@@ -334,7 +334,7 @@ SAMPLES: dict[str, tuple[Any, Any]] = {
 """Two sample values of each result type, used to test reducers."""
 
 
-def unfit(phase: Phase[Any]) -> str | None:
+def reducer_type_error(phase: Phase[Any]) -> str | None:
     """Run the phase's reducer on sample values, and return the type error, or None if the types are compatible.
 
     A phase without a reducer passes, and so does a reducer that merely finds no agreement among the samples.

@@ -180,17 +180,17 @@ def apply(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionS
         case _ if execution is None:
             raise IllegalTransitionError(f"execution {event.execution_id.hex()} never started")
         case WorkflowCompleted():
-            return _end(execution, ExecutionStatus.COMPLETED)
+            return _end_execution(execution, ExecutionStatus.COMPLETED)
         case WorkflowFailed():
-            return _end(execution, ExecutionStatus.FAILED)
+            return _end_execution(execution, ExecutionStatus.FAILED)
         case WorkflowCancelled():
-            return _end(execution, ExecutionStatus.CANCELLED)
+            return _end_execution(execution, ExecutionStatus.CANCELLED)
         case _:
-            after = _after(execution.phase(event.phase_index), event)
-            return _with(execution, execution.status, {**execution.phases, event.phase_index: after})
+            after = _apply_phase_event(execution.phase(event.phase_index), event)
+            return _copy_with(execution, execution.status, {**execution.phases, event.phase_index: after})
 
 
-def _with(
+def _copy_with(
     execution: ExecutionState, status: ExecutionStatus, phases: Mapping[PhaseIndex, PhaseState]
 ) -> ExecutionState:
     """Copy the execution with a new status and phases. This is ten times faster than `dataclasses.replace`."""
@@ -211,32 +211,32 @@ PhaseEvent = (
 )
 
 
-def _after(phase: PhaseState, event: PhaseEvent) -> PhaseState:
+def _apply_phase_event(phase: PhaseState, event: PhaseEvent) -> PhaseState:
     match event:
         case PhaseStarted(waiting=True):
-            return _move(phase, event, PhaseStatus.CONDITIONAL_WAITING, started=event)
+            return _transition_phase(phase, event, PhaseStatus.CONDITIONAL_WAITING, started=event)
         case PhaseStarted():
-            return _move(phase, event, PhaseStatus.ACTIVE, started=event)
+            return _transition_phase(phase, event, PhaseStatus.ACTIVE, started=event)
         case ConditionalTriggerActivated(data=data, inputs_hash=inputs):
             if phase.started is None:
                 raise IllegalTransitionError(f"phase {event.phase_index} is triggered before it started")
             started = replace(phase.started, inputs_hash=inputs, waiting=False)
-            return _move(phase, event, PhaseStatus.ACTIVE, started=started, trigger_data=data)
+            return _transition_phase(phase, event, PhaseStatus.ACTIVE, started=started, trigger_data=data)
         case PhaseCompleted():
-            return _move(phase, event, PhaseStatus.COMPLETED, completed=event)
+            return _transition_phase(phase, event, PhaseStatus.COMPLETED, completed=event)
         case PhaseFailed():
-            return _move(phase, event, PhaseStatus.FAILED)
+            return _transition_phase(phase, event, PhaseStatus.FAILED)
         case PhaseTimedOut():
-            return _move(phase, event, PhaseStatus.TIMED_OUT)
+            return _transition_phase(phase, event, PhaseStatus.TIMED_OUT)
         case PhaseSkipped():
-            return _move(phase, event, PhaseStatus.SKIPPED)
+            return _transition_phase(phase, event, PhaseStatus.SKIPPED)
         case PhaseFellBack(fallback_phase=fallback):
-            return _settle(phase, event, fallback=fallback)
+            return _record_failure_outcome(phase, event, fallback=fallback)
         case PhaseGivenUp():
-            return _settle(phase, event, given_up=True)
+            return _record_failure_outcome(phase, event, given_up=True)
 
 
-def _move(
+def _transition_phase(
     phase: PhaseState,
     event: PhaseEvent,
     status: PhaseStatus,
@@ -257,7 +257,7 @@ def _move(
     )
 
 
-def _settle(phase: PhaseState, event: PhaseEvent, **changes: object) -> PhaseState:
+def _record_failure_outcome(phase: PhaseState, event: PhaseEvent, **changes: object) -> PhaseState:
     """Record the outcome of a failed phase's failure policy, once, without changing the phase's status."""
     if phase.status not in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED):
         raise IllegalTransitionError(f"phase {event.phase_index} is given up while {phase.status.name}")
@@ -266,13 +266,13 @@ def _settle(phase: PhaseState, event: PhaseEvent, **changes: object) -> PhaseSta
     return replace(phase, **changes)  # type: ignore[arg-type]
 
 
-def _end(execution: ExecutionState, status: ExecutionStatus) -> ExecutionState:
+def _end_execution(execution: ExecutionState, status: ExecutionStatus) -> ExecutionState:
     if status not in EXECUTION_TRANSITIONS[execution.status]:
         raise IllegalTransitionError(f"an execution goes from {execution.status.name} to {status.name}")
-    return _with(execution, status, execution.phases)
+    return _copy_with(execution, status, execution.phases)
 
 
-def startable(execution: ExecutionState, definition: WorkflowDefinition) -> tuple[PhaseIndex, ...]:
+def startable_phases(execution: ExecutionState, definition: WorkflowDefinition) -> tuple[PhaseIndex, ...]:
     """Return the PENDING phases whose dependencies are all resolved. The contract starts these phases next.
 
     Fallback phases are excluded, because they start only when their primary phase fails.

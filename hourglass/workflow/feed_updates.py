@@ -4,16 +4,16 @@ from dataclasses import dataclass
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints
-from hourglass.workflow.phase_arguments import PERCENT, Duration, basis_points, seconds
+from hourglass.workflow.phase_arguments import PERCENT, Duration, parse_seconds, parse_threshold
 from hourglass.workflow.streams import StreamValue
 
-WHOLE = 10_000
+FULL_BPS = 10_000
 """100% in basis points."""
-LONGEST_HEARTBEAT_S = 7 * 86_400
+MAX_HEARTBEAT_S = 7 * 86_400
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class TimedPrice:
     """A price and its timestamp."""
 
     price: int
@@ -21,12 +21,12 @@ class Answer:
     """The price's Unix timestamp, or 0 if the feed has no price yet."""
 
 
-NO_ANSWER = Answer(0, 0)
+NO_PRICE = TimedPrice(0, 0)
 
 
-def answer_in(signed: StreamValue) -> Answer:
+def decode_price(signed: StreamValue) -> TimedPrice:
     """Decode a stream value as the signed integer price that a feed would read."""
-    return Answer(int.from_bytes(signed.value, "big", signed=True), signed.time)
+    return TimedPrice(int.from_bytes(signed.value, "big", signed=True), signed.time)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +38,12 @@ class UpdateRule:
     heartbeat_s: int
     """The age in seconds at which the feed's price is updated even if it has not changed."""
 
-    def is_due(self, new: Answer, known: Answer) -> bool:
+    def is_due(self, new: TimedPrice, known: TimedPrice) -> bool:
         """Return True if the feed, which currently holds `known`, should be updated to `new`."""
         if new.time <= known.time:
             return False
         moved = abs(new.price - known.price)
-        has_moved = moved > 0 and moved * WHOLE >= self.deviation * abs(known.price)
+        has_moved = moved > 0 and moved * FULL_BPS >= self.deviation * abs(known.price)
         return not known.time or has_moved or new.time - known.time >= self.heartbeat_s
 
 
@@ -67,10 +67,10 @@ def moved_by(share: str, *, or_older_than: Duration) -> UpdateRule:
     """
     if not PERCENT.fullmatch(str(share)):
         raise DefinitionError(f'moved_by: write the share as "0.5%", not {share!r}.')
-    deviation = basis_points(share, "moved_by")
-    heartbeat_s = seconds(or_older_than, "moved_by", "`or_older_than`")
-    if deviation > WHOLE:
+    deviation = parse_threshold(share, "moved_by")
+    heartbeat_s = parse_seconds(or_older_than, "moved_by", "`or_older_than`")
+    if deviation > FULL_BPS:
         raise DefinitionError(f"moved_by: the share is up to 100%, not {share}.")
-    if not 1 <= heartbeat_s <= LONGEST_HEARTBEAT_S:
+    if not 1 <= heartbeat_s <= MAX_HEARTBEAT_S:
         raise DefinitionError(f"moved_by: `or_older_than` is 1 s to 7 days, not {heartbeat_s} s.")
     return UpdateRule(deviation, heartbeat_s)

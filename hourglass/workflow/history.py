@@ -39,51 +39,51 @@ from hourglass.workflow.execution import (
 )
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
-FAST = 1
+COMPRESSION_LEVEL = 1
 """The zlib compression level. Higher levels save almost no space."""
 WINDOW_BITS, MEMORY_LEVEL = 14, 7
 """zlib parameters for a 16 kB window. Allocating a larger window would take longer than the compression itself."""
-LATEST = 8
+UNPACKED_CACHE_SIZE = 8
 """The number of decompressed executions to cache. Consecutive lookups usually concern the same execution."""
 
-Logged = tuple[BlockNumber, ExecutionEvent]
+BlockEvent = tuple[BlockNumber, ExecutionEvent]
 
 
-class PackedEvents(Sequence[Logged]):
+class PackedEvents(Sequence[BlockEvent]):
     """A compressed sequence of (block, event) pairs.
 
     `like` is a zlib preset dictionary: the serialized events of a similar execution. Shared data, such as addresses,
     then takes no extra memory.
     """
 
-    __slots__ = ("_data", "_like")
+    __slots__ = ("_data", "_dictionary")
 
-    def __init__(self, events: Iterable[Logged], like: bytes = b"") -> None:
-        packer = zlib.compressobj(FAST, zlib.DEFLATED, WINDOW_BITS, MEMORY_LEVEL, zdict=like)
-        self._data = packer.compress(plain(events)) + packer.flush()
-        self._like = like
+    def __init__(self, events: Iterable[BlockEvent], like: bytes = b"") -> None:
+        packer = zlib.compressobj(COMPRESSION_LEVEL, zlib.DEFLATED, WINDOW_BITS, MEMORY_LEVEL, zdict=like)
+        self._data = packer.compress(serialize_events(events)) + packer.flush()
+        self._dictionary = like
 
     @property
     def size(self) -> int:
         """The size in memory, in bytes."""
         return len(self._data)
 
-    def _unpacked(self) -> tuple[Logged, ...]:
-        return _unpack(self._data, self._like)
+    def _unpacked(self) -> tuple[BlockEvent, ...]:
+        return _unpack(self._data, self._dictionary)
 
     @property
     def phases(self) -> Mapping[PhaseIndex, PhaseState]:
         """The phase states that result from replaying the events."""
-        return _fold(self._data, self._like)
+        return _replay_packed_events(self._data, self._dictionary)
 
     @overload
-    def __getitem__(self, index: int) -> Logged: ...
+    def __getitem__(self, index: int) -> BlockEvent: ...
     @overload
-    def __getitem__(self, index: slice) -> Sequence[Logged]: ...
-    def __getitem__(self, index: int | slice) -> Logged | Sequence[Logged]:
+    def __getitem__(self, index: slice) -> Sequence[BlockEvent]: ...
+    def __getitem__(self, index: int | slice) -> BlockEvent | Sequence[BlockEvent]:
         return self._unpacked()[index]
 
-    def __iter__(self) -> Iterator[Logged]:
+    def __iter__(self) -> Iterator[BlockEvent]:
         return iter(self._unpacked())
 
     def __len__(self) -> int:
@@ -95,7 +95,7 @@ class PackedEvents(Sequence[Logged]):
     __hash__ = None  # type: ignore[assignment]
 
 
-def plain(events: Iterable[Logged]) -> bytes:
+def serialize_events(events: Iterable[BlockEvent]) -> bytes:
     """Serialize events to uncompressed bytes."""
     # Pickle plain tuples, because pickling frozen dataclasses with slots is much slower.
     rows = [
@@ -104,15 +104,15 @@ def plain(events: Iterable[Logged]) -> bytes:
     return pickle.dumps(rows, pickle.HIGHEST_PROTOCOL)
 
 
-@lru_cache(LATEST)
-def _unpack(data: bytes, like: bytes) -> tuple[Logged, ...]:
+@lru_cache(UNPACKED_CACHE_SIZE)
+def _unpack(data: bytes, like: bytes) -> tuple[BlockEvent, ...]:
     # Unpickling is safe here, because the data never leaves this process.
     rows = pickle.loads(zlib.decompressobj(zdict=like).decompress(data))
     return tuple([(block, kind(*values)) for block, kind, values in rows])
 
 
-@lru_cache(LATEST)
-def _fold(data: bytes, like: bytes) -> Mapping[PhaseIndex, PhaseState]:
+@lru_cache(UNPACKED_CACHE_SIZE)
+def _replay_packed_events(data: bytes, like: bytes) -> Mapping[PhaseIndex, PhaseState]:
     execution: ExecutionState | None = None
     for _, event in _unpack(data, like):
         execution = apply(execution, event)
@@ -137,9 +137,9 @@ class PackedPhases(Mapping[PhaseIndex, PhaseState]):
         return len(self._events.phases)
 
 
-SIMILAR = 1_000
+EXECUTIONS_PER_DICTIONARY = 1_000
 """The number of executions that are compressed with one preset dictionary before it is replaced."""
-MAX_LIKE_BYTES = 2**WINDOW_BITS
+MAX_DICTIONARY_BYTES = 2**WINDOW_BITS
 """The maximum size of the preset dictionary, which equals the zlib window size."""
 
 
@@ -155,32 +155,32 @@ class History:
     """All known executions, in start order."""
     running: dict[ExecutionId, ExecutionState] = field(default_factory=dict)
     """The executions that are still running. Only these need to be checked after each block."""
-    events: dict[ExecutionId, Sequence[Logged]] = field(default_factory=dict)
+    events: dict[ExecutionId, Sequence[BlockEvent]] = field(default_factory=dict)
     """Each execution's events in order, with block numbers. Compressed once the execution has ended."""
-    most_ended: float = float("inf")
+    max_ended: float = float("inf")
     """The maximum number of ended executions to keep. Executions within reorg depth are always kept."""
-    most_bytes: float = float("inf")
+    max_packed_bytes: float = float("inf")
     """The maximum total size of compressed events. Executions within reorg depth are always kept."""
     names: dict[WorkflowId, str] = field(default_factory=dict)
     """Workflow names by ID. Entries survive reorgs, because a workflow ID is derived from the name."""
-    is_whole: bool = True
+    is_backfilled: bool = True
     """True if the backfill is complete. Otherwise events may belong to executions whose start has not been read."""
     unread: dict[ExecutionId, dict[PhaseIndex, PhaseStarted]] = field(default_factory=dict)
     """The open attempts of executions whose start event has not been read."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
-    _seen: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)
+    _attempts_from_state: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)
     """Open attempts that were read from contract state, with the blocks in which they started."""
     _changed: deque[tuple[BlockNumber, ExecutionId]] = field(default_factory=deque)
-    _forgotten_through: BlockNumber = BlockNumber(-1)
+    _pruned_through: BlockNumber = BlockNumber(-1)
     _ended: list[tuple[BlockNumber, ExecutionId]] = field(default_factory=list)
     """The ended executions in order, each with the block in which it ended."""
-    _packed: int = 0
+    _pack_count: int = 0
     """The number of times that events have been compressed."""
     _packed_bytes: int = 0
-    _like: bytes = b""
+    _dictionary: bytes = b""
     """The zlib preset dictionary: the serialized events of a recently ended execution."""
-    _shared: dict[Any, Any] = field(default_factory=dict)
+    _interned: dict[Any, Any] = field(default_factory=dict)
     """Interned workflow IDs and initiator addresses, which many executions share."""
 
     def add(self, block: BlockNumber, event: WorkflowEvent) -> None:
@@ -190,21 +190,21 @@ class History:
             return
         execution_id = event.execution_id
         before = self.executions.get(execution_id)
-        if before is None and not (self.is_whole or isinstance(event, WorkflowExecutionStarted)):
+        if before is None and not (self.is_backfilled or isinstance(event, WorkflowExecutionStarted)):
             self._append(execution_id, (block, event))
-            self.unread[execution_id] = self._open_in(execution_id)
+            self.unread[execution_id] = self._find_open_attempts(execution_id)
         else:
             after = apply(before, event)
             self._append(execution_id, (block, event))
             self._store(execution_id, after, block)
         self._changed.append((block, execution_id))
         while self._changed[0][0] < block - self.rewind_blocks:
-            self._forgotten_through = self._changed.popleft()[0]
-        self._forget_oldest(block)
+            self._pruned_through = self._changed.popleft()[0]
+        self._evict_oldest(block)
 
     def add_earlier(self, events: Sequence[tuple[BlockNumber, WorkflowEvent]]) -> None:
         """Backfill the events that directly precede the known history. Raises IllegalTransitionError on a conflict."""
-        events_by_execution: dict[ExecutionId, list[Logged]] = {}
+        events_by_execution: dict[ExecutionId, list[BlockEvent]] = {}
         for block, event in events:
             if isinstance(event, WorkflowRegistered):
                 self.names.setdefault(event.workflow_id, event.name)
@@ -216,31 +216,35 @@ class History:
                 raise IllegalTransitionError(
                     f"execution {execution_id.hex()} has events from before its start"
                 )
-            self._fold(execution_id, [*earlier, *self.events.get(execution_id, ())])
+            self._replay_events(execution_id, [*earlier, *self.events.get(execution_id, ())])
         self.executions |= later
         if events:
-            self._forget_oldest(max(events[-1][0], self._changed[-1][0] if self._changed else BlockNumber(0)))
+            self._evict_oldest(max(events[-1][0], self._changed[-1][0] if self._changed else BlockNumber(0)))
 
     def add_open(self, block: BlockNumber, started: PhaseStarted) -> None:
         """Record an open attempt read from contract state. Ignored if the execution's start event is already known."""
         if started.execution_id not in self.executions:
-            self._seen[started] = block
-            self.unread[started.execution_id] = self._open_in(started.execution_id)
+            self._attempts_from_state[started] = block
+            self.unread[started.execution_id] = self._find_open_attempts(started.execution_id)
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo all events from block `first_removed` on. Raises RewindError if the change log is not deep enough."""
-        if first_removed <= self._forgotten_through:
+        if first_removed <= self._pruned_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         self._ended = [entry for entry in self._ended if entry[0] < first_removed]
         # Use a dict as an ordered set, because set iteration order differs between processes.
         changed = {
-            started.execution_id: None for started, block in self._seen.items() if block >= first_removed
+            started.execution_id: None
+            for started, block in self._attempts_from_state.items()
+            if block >= first_removed
         }
-        self._seen = {started: block for started, block in self._seen.items() if block < first_removed}
+        self._attempts_from_state = {
+            started: block for started, block in self._attempts_from_state.items() if block < first_removed
+        }
         while self._changed and self._changed[-1][0] >= first_removed:
             changed[self._changed.pop()[1]] = None
         for execution_id in reversed(changed):
-            self._fold(
+            self._replay_events(
                 execution_id,
                 [entry for entry in self.events.get(execution_id, ()) if entry[0] < first_removed],
             )
@@ -255,7 +259,7 @@ class History:
         for attempts in self.unread.values():
             yield from attempts.values()
 
-    def knows(self, started: PhaseStarted) -> bool:
+    def has_attempt(self, started: PhaseStarted) -> bool:
         """Return True if this is the phase's latest known attempt, whether or not it has ended."""
         execution = self.executions.get(started.execution_id)
         if execution is not None:
@@ -272,7 +276,7 @@ class History:
 
     # ── Internals ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _fold(self, execution_id: ExecutionId, events: list[Logged]) -> None:
+    def _replay_events(self, execution_id: ExecutionId, events: list[BlockEvent]) -> None:
         """Rebuild an execution's state by replaying its known events."""
         self.running.pop(execution_id, None)
         self.unread.pop(execution_id, None)
@@ -285,19 +289,19 @@ class History:
             self._store(execution_id, execution, events[-1][0])
             return
         self.executions.pop(execution_id, None)
-        if events or any(started.execution_id == execution_id for started in self._seen):
-            self.unread[execution_id] = self._open_in(execution_id)
+        if events or any(started.execution_id == execution_id for started in self._attempts_from_state):
+            self.unread[execution_id] = self._find_open_attempts(execution_id)
         if not events:
             del self.events[execution_id]
 
-    def _append(self, execution_id: ExecutionId, logged: Logged) -> None:
+    def _append(self, execution_id: ExecutionId, logged: BlockEvent) -> None:
         events = self.events.get(execution_id, ())
         if isinstance(events, list):
             events.append(logged)
         else:
             self._set_events(execution_id, [*events, logged])
 
-    def _set_events(self, execution_id: ExecutionId, events: Sequence[Logged]) -> None:
+    def _set_events(self, execution_id: ExecutionId, events: Sequence[BlockEvent]) -> None:
         for sequence, sign in ((self.events.get(execution_id), -1), (events, 1)):
             if isinstance(sequence, PackedEvents):
                 self._packed_bytes += sign * sequence.size
@@ -311,30 +315,35 @@ class History:
         if execution.status is ExecutionStatus.RUNNING:
             self.executions[execution_id] = self.running[execution_id] = execution
             return
-        if not self._packed % SIMILAR:
-            self._like, self._shared = plain(self.events[execution_id])[:MAX_LIKE_BYTES], {}
-        self._packed += 1
-        packed = PackedEvents(self.events[execution_id], self._like)
+        if not self._pack_count % EXECUTIONS_PER_DICTIONARY:
+            self._dictionary, self._interned = (
+                serialize_events(self.events[execution_id])[:MAX_DICTIONARY_BYTES],
+                {},
+            )
+        self._pack_count += 1
+        packed = PackedEvents(self.events[execution_id], self._dictionary)
         self._set_events(execution_id, packed)
         self.executions[execution_id] = replace(
             execution,
-            workflow_id=self._shared.setdefault(execution.workflow_id, execution.workflow_id),
-            initiator=self._shared.setdefault(execution.initiator, execution.initiator),
+            workflow_id=self._interned.setdefault(execution.workflow_id, execution.workflow_id),
+            initiator=self._interned.setdefault(execution.initiator, execution.initiator),
             phases=PackedPhases(packed),
         )
         if before is None or before.status is ExecutionStatus.RUNNING:
             self.running.pop(execution_id, None)
             insort(self._ended, (block, execution.execution_id))
 
-    def _open_in(self, execution_id: ExecutionId) -> dict[PhaseIndex, PhaseStarted]:
+    def _find_open_attempts(self, execution_id: ExecutionId) -> dict[PhaseIndex, PhaseStarted]:
         seen = {
-            started.phase_index: started for started in self._seen if started.execution_id == execution_id
+            started.phase_index: started
+            for started in self._attempts_from_state
+            if started.execution_id == execution_id
         }
         return open_attempts((event for _, event in self.events.get(execution_id, ())), seen)
 
-    def _forget_oldest(self, newest: BlockNumber) -> None:
+    def _evict_oldest(self, newest: BlockNumber) -> None:
         while self._ended and self._ended[0][0] < newest - self.rewind_blocks:
-            if len(self._ended) <= self.most_ended and self._packed_bytes <= self.most_bytes:
+            if len(self._ended) <= self.max_ended and self._packed_bytes <= self.max_packed_bytes:
                 return
             _, ended = self._ended.pop(0)
             self._set_events(ended, ())

@@ -7,7 +7,7 @@ from hourglass.common.keccak import keccak
 
 ADDRESS_BYTES = 20
 WORD_BYTES = 32
-MAX_SPELLED = 4_096
+ADDRESS_CACHE_SIZE = 4_096
 """The size of the address string caches. Each checksum costs a hash, and nodes format the same addresses repeatedly."""
 
 ChainId = NewType("ChainId", int)
@@ -86,7 +86,7 @@ class Address(bytes):
         return f"Address({self})"
 
 
-@lru_cache(MAX_SPELLED)
+@lru_cache(ADDRESS_CACHE_SIZE)
 def _from_digits(digits: str) -> Address:
     address = Address(bytes.fromhex(digits))
     if digits not in (digits.lower(), digits.upper(), str(address)[2:]):
@@ -94,7 +94,7 @@ def _from_digits(digits: str) -> Address:
     return address
 
 
-@lru_cache(MAX_SPELLED)
+@lru_cache(ADDRESS_CACHE_SIZE)
 def _checksummed(raw: bytes) -> str:
     digits = raw.hex()
     check = keccak(digits.encode("ascii")).hex()
@@ -107,17 +107,17 @@ ZERO_ADDRESS = Address(bytes(ADDRESS_BYTES))
 """The zero address, which contracts use to mean "not set"."""
 
 
-def address_in(value: object) -> Address:
+def to_address(value: object) -> Address:
     """Convert 20 bytes or a hex string to an `Address`. Raises ValueError if it is malformed or fails its checksum."""
     if isinstance(value, bytes) and len(value) == ADDRESS_BYTES:
         return Address(value)
     if isinstance(value, str):
-        return _written(value)
+        return _parse_address_text(value)
     raise ValueError(f"{value!r} is not an address")
 
 
-@lru_cache(MAX_SPELLED)
-def _written(text: str) -> Address:
+@lru_cache(ADDRESS_CACHE_SIZE)
+def _parse_address_text(text: str) -> Address:
     try:
         return Address.parse(text)
     except ChecksumError:

@@ -8,10 +8,10 @@ flags. For ABI-encoded values, the roots match that library's.
 from collections.abc import Iterable, Sequence
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.reducers import Weighed, any_stake_can, built_in, with_stake
+from hourglass.workflow.reducers import Weighed, built_in, with_stake, zero_tolerance
 
 
-@built_in("merkle_root", any_stake_can("add a leaf"))
+@built_in("merkle_root", zero_tolerance("add a leaf"))
 def merkle_root(observations: Sequence[Weighed[bytes]]) -> bytes:
     """Return the 32-byte Merkle root of all observed values. Each Byzantine operator can add one leaf.
 
@@ -32,7 +32,7 @@ def merkle_root_of(values: Iterable[bytes]) -> bytes:
     Raises:
         ValueError: `values` is empty.
     """
-    return _tree(values)[0]
+    return _build_tree(values)[0]
 
 
 def merkle_proof(values: Iterable[bytes], value: bytes) -> tuple[bytes, ...]:
@@ -50,10 +50,10 @@ def merkle_proof(values: Iterable[bytes], value: bytes) -> tuple[bytes, ...]:
     Raises:
         ValueError: `value` is not in `values`.
     """
-    tree = _tree(values)
+    tree = _build_tree(values)
     # The leaves occupy the second half of the list.
     try:
-        index = tree.index(_leaf(value), len(tree) // 2)
+        index = tree.index(_leaf_hash(value), len(tree) // 2)
     except ValueError as error:
         raise ValueError("the value is not among those of the tree") from error
     proof = []
@@ -64,13 +64,13 @@ def merkle_proof(values: Iterable[bytes], value: bytes) -> tuple[bytes, ...]:
     return tuple(proof)
 
 
-def _leaf(value: bytes) -> bytes:
+def _leaf_hash(value: bytes) -> bytes:
     return keccak(keccak(value))
 
 
-def _tree(values: Iterable[bytes]) -> list[bytes]:
+def _build_tree(values: Iterable[bytes]) -> list[bytes]:
     """Build the tree in heap layout: node i has the children 2i + 1 and 2i + 2, and the leaves come last."""
-    leaves = sorted(map(_leaf, values), reverse=True)
+    leaves = sorted(map(_leaf_hash, values), reverse=True)
     if not leaves:
         raise ValueError("a Merkle tree needs a value")
     tree = [b""] * (len(leaves) - 1) + leaves

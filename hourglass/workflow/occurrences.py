@@ -9,10 +9,10 @@ from hourglass.workflow.schedules import Cron, Schedule
 
 MINUTE_S = 60
 MINUTES_OF_DAY = 1_440
-MAX_DAYS = 366 * 40
+MAX_SEARCH_DAYS = 366 * 40
 """The search horizon in days. Within 40 years, every valid date falls on every day of the week."""
 FIRST_DAY = date(1970, 1, 1).toordinal()
-MAX_REMEMBERED = 64
+CRON_CACHE_SIZE = 64
 """The number of cron expressions whose matching minutes are cached."""
 
 
@@ -26,7 +26,7 @@ class NextOccurrence:
     """The time of the next occurrence. None if an occurrence is due now or the schedule has ended."""
 
 
-def due(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
+def find_due_occurrence(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
     """Return the occurrence that is due at `now`, or the next one.
 
     `next_at` is the earliest occurrence that has been neither started nor skipped, or None if the schedule has ended.
@@ -36,58 +36,62 @@ def due(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
     if next_at > now:
         return NextOccurrence(None, next_at)
     if schedule.catch_up_s == 0:
-        return NextOccurrence(_latest(schedule, now))
+        return NextOccurrence(_last_occurrence(schedule, now))
     if next_at + schedule.catch_up_s >= now:
         return NextOccurrence(next_at)
-    late = following(schedule, now - schedule.catch_up_s - 1)
+    late = next_occurrence_after(schedule, now - schedule.catch_up_s - 1)
     return NextOccurrence(None, late) if late is None or late > now else NextOccurrence(late)
 
 
-def following(schedule: Schedule, after: int) -> int | None:
+def next_occurrence_after(schedule: Schedule, after: int) -> int | None:
     """Return the first occurrence later than `after`, or None if there is none. Intervals start at `first_at`."""
     if schedule.interval_s:
         passed = 0 if after < schedule.first_at else (after - schedule.first_at) // schedule.interval_s + 1
         occurrence: int | None = schedule.first_at + passed * schedule.interval_s
     else:
         assert schedule.cron is not None
-        occurrence = next(_from(schedule.cron, max(after, schedule.first_at) // MINUTE_S + 1), None)
+        occurrence = next(
+            _occurrences_from(schedule.cron, max(after, schedule.first_at) // MINUTE_S + 1), None
+        )
     return None if occurrence is None or (schedule.ends_at and occurrence >= schedule.ends_at) else occurrence
 
 
-def _latest(schedule: Schedule, now: int) -> int:
+def _last_occurrence(schedule: Schedule, now: int) -> int:
     """Return the last occurrence at or before `now`. The caller must ensure that one exists."""
     until = min(now, schedule.ends_at - 1) if schedule.ends_at else now
     if schedule.interval_s:
         return until - (until - schedule.first_at) % schedule.interval_s
     assert schedule.cron is not None
-    return next(_back_from(schedule.cron, until // MINUTE_S))
+    return next(_occurrences_until(schedule.cron, until // MINUTE_S))
 
 
-def _from(cron: Cron, minute: int) -> Iterator[int]:
+def _occurrences_from(cron: Cron, minute: int) -> Iterator[int]:
     """Yield occurrence times in ascending order, starting at `minute` (minutes since the Unix epoch)."""
     first, in_day = divmod(minute, MINUTES_OF_DAY)
-    for day in range(first, first + MAX_DAYS + 1):
-        if _includes(cron, day):
+    for day in range(first, first + MAX_SEARCH_DAYS + 1):
+        if _matches_day(cron, day):
             earliest = in_day if day == first else 0
             yield from (
-                _second(day, minute_of_day) for minute_of_day in _minutes(cron) if minute_of_day >= earliest
+                _to_timestamp(day, minute_of_day)
+                for minute_of_day in _matching_minutes(cron)
+                if minute_of_day >= earliest
             )
 
 
-def _back_from(cron: Cron, minute: int) -> Iterator[int]:
+def _occurrences_until(cron: Cron, minute: int) -> Iterator[int]:
     """Yield occurrence times in descending order, starting at `minute` (minutes since the Unix epoch)."""
     first, in_day = divmod(minute, MINUTES_OF_DAY)
     for day in range(first, -1, -1):
-        if _includes(cron, day):
+        if _matches_day(cron, day):
             last = in_day if day == first else MINUTES_OF_DAY
             yield from (
-                _second(day, minute_of_day)
-                for minute_of_day in reversed(_minutes(cron))
+                _to_timestamp(day, minute_of_day)
+                for minute_of_day in reversed(_matching_minutes(cron))
                 if minute_of_day <= last
             )
 
 
-def _includes(cron: Cron, day: int) -> bool:
+def _matches_day(cron: Cron, day: int) -> bool:
     when = date.fromordinal(FIRST_DAY + day)
     is_last = (when + timedelta(days=1)).day == 1
     by_month = cron.days >> when.day & 1 | (is_last and cron.days & 1)
@@ -96,12 +100,12 @@ def _includes(cron: Cron, day: int) -> bool:
     return bool(matches_day & cron.months >> when.month)
 
 
-def _second(day: int, minute: int) -> int:
+def _to_timestamp(day: int, minute: int) -> int:
     return (day * MINUTES_OF_DAY + minute) * MINUTE_S
 
 
-@lru_cache(MAX_REMEMBERED)
-def _minutes(cron: Cron) -> tuple[int, ...]:
+@lru_cache(CRON_CACHE_SIZE)
+def _matching_minutes(cron: Cron) -> tuple[int, ...]:
     """Return the minutes of the day that match the cron expression."""
     return tuple(
         hour * 60 + minute

@@ -11,26 +11,26 @@ from difflib import get_close_matches
 from typing import Any
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.definition import MOST_CONFIRMATIONS, Consumer
+from hourglass.workflow.definition import MAX_CONFIRMATIONS, Consumer
 from hourglass.workflow.durations import parse_duration
-from hourglass.workflow.identifiers import Address, BasisPoints, address_in
+from hourglass.workflow.identifiers import Address, BasisPoints, to_address
 
 PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
 BASIS_POINTS_PER_PERCENT = 100
 ANY_STAKE = "none"
-LEAST_BARE = 100
+MAX_AMBIGUOUS_THRESHOLD = 100
 """Integer thresholds from 1 up to this value are rejected as likely percentages: 67 would mean 0.67%, not 67%."""
 
 Duration = str | int | timedelta
 """A duration: a string such as "1h30m", a number of seconds, or a timedelta."""
 
 
-def basis_points(threshold: str | int, where: str) -> BasisPoints:
+def parse_threshold(threshold: str | int, where: str) -> BasisPoints:
     """Convert a threshold such as "66.67%", 6667 or "none" to basis points. Raises DefinitionError if it is inexact."""
     if isinstance(threshold, bool) or not isinstance(threshold, int | str):
         raise DefinitionError(f'{where}: write its threshold as "66.67%" or in basis points, 6667.')
     if isinstance(threshold, int):
-        if 0 < threshold <= LEAST_BARE:
+        if 0 < threshold <= MAX_AMBIGUOUS_THRESHOLD:
             share = f"{threshold / BASIS_POINTS_PER_PERCENT:g}"
             raise DefinitionError(
                 f"{where}: {threshold} basis points are {share} % of the stake. "
@@ -46,7 +46,7 @@ def basis_points(threshold: str | int, where: str) -> BasisPoints:
     return BasisPoints(int(points))
 
 
-def seconds(time: Duration, where: str, label: str) -> int:
+def parse_seconds(time: Duration, where: str, label: str) -> int:
     """Convert a duration to whole seconds. Raises DefinitionError if it is malformed or fractional."""
     try:
         length = parse_duration(time)
@@ -59,7 +59,7 @@ def seconds(time: Duration, where: str, label: str) -> int:
     return int(length)
 
 
-def known_options(given: Iterable[str], known: Collection[str], where: str) -> None:
+def check_option_names(given: Iterable[str], known: Collection[str], where: str) -> None:
     """Raise DefinitionError for an unknown keyword option. Python does not check `Unpack` keys at runtime."""
     for name in given:
         if name not in known:
@@ -83,33 +83,33 @@ def avs_address(avs: object, where: str) -> Address | None:
 def address(value: object, where: str, label: str) -> Address:
     """Parse an address. Raises DefinitionError if it is malformed or fails its checksum."""
     try:
-        return address_in(value)
+        return to_address(value)
     except ValueError as error:
         raise DefinitionError(f"{where}: {label}: {error}.") from error
 
 
-def whole(number: object, where: str, label: str) -> int:
+def require_int(number: object, where: str, label: str) -> int:
     """Return `number` if it is an int. Raises DefinitionError otherwise, including for floats such as 1e18."""
     if isinstance(number, bool) or not isinstance(number, int):
         raise DefinitionError(f"{where}: write its {label} as a whole number, not {number!r}.")
     return number
 
 
-def own_metadata(metadata: object, where: str) -> bytes:
+def require_metadata_bytes(metadata: object, where: str) -> bytes:
     """Check a phase's metadata. Raises DefinitionError unless it is bytes."""
     if not isinstance(metadata, bytes):
         raise DefinitionError(f"{where}: write its metadata as bytes, not {metadata!r}.")
     return metadata
 
 
-def hash_only(stored: object, where: str) -> bool:
+def parse_stored_option(stored: object, where: str) -> bool:
     """Return True if the `stored` option is "hash", and False if it is "bytes". Raises DefinitionError otherwise."""
     if stored not in ("bytes", "hash"):
         raise DefinitionError(f'{where}: `stored` is "bytes" or "hash", not {stored!r}.')
     return stored == "hash"
 
 
-def consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tuple[Consumer, ...]]:
+def parse_consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tuple[Consumer, ...]]:
     """Parse `deliver_to` into the consumer on the source chain and the consumers on destination chains.
 
     Raises DefinitionError for an invalid address or chain ID, or for two consumers on the same chain.
@@ -118,35 +118,35 @@ def consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tuple[Co
         return None, ()
     given = deliver_to if isinstance(deliver_to, list | tuple) else (deliver_to,)
     by_chain = {
-        consumer.chain_id: consumer for consumer in (_consumer(consumer, where) for consumer in given)
+        consumer.chain_id: consumer for consumer in (_parse_consumer(consumer, where) for consumer in given)
     }
     if len(by_chain) < len(given):
         raise DefinitionError(f"{where}: `deliver_to` takes one contract on each chain.")
     return by_chain.pop(None, None), tuple(by_chain.values())
 
 
-def _consumer(given: object, where: str) -> Consumer:
+def _parse_consumer(given: object, where: str) -> Consumer:
     if not isinstance(given, Consumer):
         return Consumer(address(given, where, "`deliver_to`"))
-    if given.chain_id is not None and whole(given.chain_id, where, "consumer's chain id") < 1:
+    if given.chain_id is not None and require_int(given.chain_id, where, "consumer's chain id") < 1:
         raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
     if given.confirmations is not None:
         if given.chain_id is None:
             raise DefinitionError(f"{where}: only a consumer on another chain waits for `confirmations`.")
-        if not 0 <= whole(given.confirmations, where, "consumer's confirmations") <= MOST_CONFIRMATIONS:
-            raise DefinitionError(f"{where}: `confirmations` are from 0 to {MOST_CONFIRMATIONS:,}.")
+        if not 0 <= require_int(given.confirmations, where, "consumer's confirmations") <= MAX_CONFIRMATIONS:
+            raise DefinitionError(f"{where}: `confirmations` are from 0 to {MAX_CONFIRMATIONS:,}.")
     # `Consumer.account` may have been given as a string.
     return replace(given, account=address(given.account, where, "`deliver_to`"))
 
 
-def listed(phases: object, where: str, label: str) -> tuple[Any, ...]:
+def require_phase_list(phases: object, where: str, label: str) -> tuple[Any, ...]:
     """Convert a list of phases to a tuple. Raises DefinitionError for a string or a non-iterable value."""
     if isinstance(phases, str) or not isinstance(phases, Iterable):
         raise DefinitionError(f"{where}: write `{label}` as a list, such as `{label}=[observe]`.")
     return tuple(phases)
 
 
-def takes_context(function: Callable[..., Any], where: str) -> None:
+def check_handler_signature(function: Callable[..., Any], where: str) -> None:
     """Raise DefinitionError unless the function can be called with a context as its only argument."""
     try:
         inspect.signature(function).bind(None)
@@ -157,7 +157,7 @@ def takes_context(function: Callable[..., Any], where: str) -> None:
         ) from error
 
 
-def returned(handler: Callable[..., Any], where: str) -> object:
+def return_annotation(handler: Callable[..., Any], where: str) -> object:
     """Return a handler's return annotation. Raises DefinitionError if an annotation cannot be resolved."""
     try:
         return typing.get_type_hints(handler).get("return")

@@ -124,7 +124,7 @@ class PhasePayload:
             deadline,
             operator,
             payload,
-            tuple(_inputs(phases, present, results)),
+            tuple(_zip_dependency_results(phases, present, results)),
             trigger if triggered else None,
             metadata,
         )
@@ -133,7 +133,7 @@ class PhasePayload:
         return decoded
 
 
-def _inputs(
+def _zip_dependency_results(
     phases: Iterable[int], present: Iterable[bool], results: Iterable[bytes]
 ) -> Iterable[tuple[PhaseIndex, bytes | None]]:
     for index, has_result, result in zip(phases, present, results, strict=True):

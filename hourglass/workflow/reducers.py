@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.value_codecs import encoded, in_int256
+from hourglass.workflow.value_codecs import encode_by_runtime_type, in_int256
 
 T = TypeVar("T")
 THIRDS = 3
@@ -52,7 +52,7 @@ class Tolerance:
         return self.share * threshold / ALL_BPS
 
 
-def any_stake_can(weakness: str) -> Tolerance:
+def zero_tolerance(weakness: str) -> Tolerance:
     """Return the tolerance of a reducer that withstands no Byzantine stake."""
     return Tolerance(Fraction(0), weakness)
 
@@ -155,7 +155,7 @@ def identical(observations: Sequence[Weighed[Any]]) -> Any:
     return ranked[0][0]
 
 
-@built_in("mode", any_stake_can("choose the result if the honest values all differ and each has less stake"))
+@built_in("mode", zero_tolerance("choose the result if the honest values all differ and each has less stake"))
 def mode(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the value with the most stake, breaking ties in favor of the smallest value.
 
@@ -183,20 +183,20 @@ def majority(observations: Sequence[Weighed[Any]]) -> Any:
 def _stake_by_value(observations: Sequence[Weighed[T]]) -> list[tuple[T, int]]:
     totals: dict[Hashable, tuple[T, int]] = {}
     for observation in with_stake(observations):
-        key = _key(observation.value)
+        key = _hashable_key(observation.value)
         value, stake = totals.get(key, (observation.value, 0))
         totals[key] = (value, stake + observation.weight)
     return list(totals.values())
 
 
-def _key(value: object) -> Hashable:
+def _hashable_key(value: object) -> Hashable:
     return tuple(value) if isinstance(value, list) else value
 
 
 # ── Order statistics ────────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("median", any_stake_can("choose the result by splitting into many operators"))
+@built_in("median", zero_tolerance("choose the result by splitting into many operators"))
 def median(observations: Sequence[Weighed[int]]) -> int:
     """Return the median by operator count. For an even count, return the lower of the two middle values.
 
@@ -223,13 +223,13 @@ def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
     return observation.value
 
 
-@built_in("minimum", any_stake_can("lower the result without limit"))
+@built_in("minimum", zero_tolerance("lower the result without limit"))
 def minimum(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the smallest value. One Byzantine operator can lower it arbitrarily, but cannot raise it."""
     return min(observation.value for observation in with_stake(observations))
 
 
-@built_in("maximum", any_stake_can("raise the result without limit"))
+@built_in("maximum", zero_tolerance("raise the result without limit"))
 def maximum(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the largest value. One Byzantine operator can raise it arbitrarily, but cannot lower it."""
     return max(observation.value for observation in with_stake(observations))
@@ -238,26 +238,26 @@ def maximum(observations: Sequence[Weighed[Any]]) -> Any:
 # ── Sums and means ──────────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("sum", any_stake_can("move the result without limit"))
+@built_in("sum", zero_tolerance("move the result without limit"))
 def total(observations: Sequence[Weighed[int]]) -> int:
     """Return the unweighted sum of all values, or raise ValueError if it does not fit in an int256.
 
     One Byzantine operator can move the result arbitrarily.
     """
-    return _checked(sum(observation.value for observation in with_stake(observations)))
+    return _require_int256(sum(observation.value for observation in with_stake(observations)))
 
 
-@built_in("mean", any_stake_can("move the result without limit"))
+@built_in("mean", zero_tolerance("move the result without limit"))
 def mean(observations: Sequence[Weighed[int]]) -> int:
     """Return the unweighted mean, rounded down. One Byzantine operator can move it arbitrarily."""
     values = [observation.value for observation in with_stake(observations)]
-    return _checked(sum(values) // len(values))
+    return _require_int256(sum(values) // len(values))
 
 
-@built_in("stake_weighted_mean", any_stake_can("move the result with an extreme value"))
+@built_in("stake_weighted_mean", zero_tolerance("move the result with an extreme value"))
 def stake_weighted_mean(observations: Sequence[Weighed[int]]) -> int:
     """Return the stake-weighted mean, rounded down. One Byzantine operator can move it arbitrarily."""
-    return _checked(_weighted_mean(with_stake(observations)))
+    return _require_int256(_weighted_mean(with_stake(observations)))
 
 
 @built_in("trimmed_mean", Tolerance(Fraction(1, THIRDS)))
@@ -278,7 +278,7 @@ def trimmed_mean(observations: Sequence[Weighed[int]]) -> int:
         if inside > 0:
             middle.append(Weighed(observation.value, StakeWeight(inside)))
         begins = ends
-    return _checked(_weighted_mean(middle))
+    return _require_int256(_weighted_mean(middle))
 
 
 def _weighted_mean(observations: Sequence[Weighed[int]]) -> int:
@@ -286,7 +286,7 @@ def _weighted_mean(observations: Sequence[Weighed[int]]) -> int:
     return sum(observation.value * observation.weight for observation in observations) // stake
 
 
-def _checked(result: int) -> int:
+def _require_int256(result: int) -> int:
     if not in_int256(result):
         raise ValueError("the result is outside int256")
     return result
@@ -295,37 +295,39 @@ def _checked(result: int) -> int:
 # ── Lists ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("union", any_stake_can("add items"))
+@built_in("union", zero_tolerance("add items"))
 def union(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     """Return the sorted, distinct items that any operator observed.
 
     One Byzantine operator can add items, but cannot remove any.
     """
-    return sorted(set().union(*_sets(observations)))
+    return sorted(set().union(*_observed_sets(observations)))
 
 
-@built_in("intersection", any_stake_can("remove items"))
+@built_in("intersection", zero_tolerance("remove items"))
 def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     """Return the sorted, distinct items that every operator observed, which may be none.
 
     One Byzantine operator can remove items, but cannot add any.
     """
-    first, *others = _sets(observations)
+    first, *others = _observed_sets(observations)
     return sorted(first.intersection(*others))
 
 
-@built_in("concatenation", any_stake_can("add anything"))
+@built_in("concatenation", zero_tolerance("add anything"))
 def concatenation(observations: Sequence[Weighed[Any]]) -> Any:
     """Concatenate all observed lists, byte strings or strings, keeping duplicates.
 
     Observations are ordered by their signed encoding, and each keeps its internal order. Lists are ABI-encoded, so
     shorter lists come first and negative integers sort last. One Byzantine operator can add arbitrary content.
     """
-    values = sorted((observation.value for observation in with_stake(observations)), key=encoded)
+    values = sorted(
+        (observation.value for observation in with_stake(observations)), key=encode_by_runtime_type
+    )
     if not isinstance(values[0], list | bytes | str):
         raise ValueError(f"{type(values[0]).__name__} cannot be concatenated")
     return reduce(lambda joined, value: joined + value, values)
 
 
-def _sets(observations: Sequence[Weighed[list[Any]]]) -> list[set[Any]]:
+def _observed_sets(observations: Sequence[Weighed[list[Any]]]) -> list[set[Any]]:
     return [set(observation.value) for observation in with_stake(observations)]

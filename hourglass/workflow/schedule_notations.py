@@ -6,7 +6,7 @@ from datetime import datetime
 from hourglass.errors import DefinitionError
 from hourglass.workflow.durations import has_unit
 
-NAMED = {
+CRON_ALIASES = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
     "@midnight": "0 0 * * *",
@@ -32,7 +32,7 @@ def standard_notation(written: str) -> str:
     """
     text = " ".join(written.split()).partition(" #")[0]
     try:
-        return _rewrite(_without_zone(text))
+        return _normalize(_without_zone(text))
     except ValueError as error:
         raise DefinitionError(f"schedule {written!r}: {error}") from None
 
@@ -54,9 +54,9 @@ def _without_zone(text: str) -> str:
     return zoned[2]
 
 
-def _rewrite(text: str) -> str:
-    if text.lower() in NAMED:
-        return NAMED[text.lower()]
+def _normalize(text: str) -> str:
+    if text.lower() in CRON_ALIASES:
+        return CRON_ALIASES[text.lower()]
     every = EVERY.fullmatch(text)
     interval, _, offset = (every[1] if every else text).partition("/")
     if has_unit(interval) and offset:
@@ -64,10 +64,10 @@ def _rewrite(text: str) -> str:
     if every:
         return every[1]
     if text.startswith("@"):
-        raise ValueError(f'write one of {", ".join(NAMED)}, "@every 5m", or a cron expression.')
+        raise ValueError(f'write one of {", ".join(CRON_ALIASES)}, "@every 5m", or a cron expression.')
     if not is_cron(text):
         return text
-    fields = _five_fields(text.split())
+    fields = _to_five_fields(text.split())
     if "?" in fields and any(map(str.isdigit, fields[-1])):
         raise ValueError(
             "with `?`, Quartz and AWS count Sunday as 1, and crontab as 0. Write weekdays by name, such as MON-FRI."
@@ -75,7 +75,7 @@ def _rewrite(text: str) -> str:
     return " ".join("*" if field == "?" else field for field in fields)
 
 
-def _five_fields(fields: list[str]) -> list[str]:
+def _to_five_fields(fields: list[str]) -> list[str]:
     """Drop a leading field of seconds (Chainlink; Temporal with seven fields) and a trailing year (Temporal)."""
     if len(fields) not in (FIELDS + 1, FIELDS + 2):
         return fields
@@ -86,7 +86,7 @@ def _five_fields(fields: list[str]) -> list[str]:
         )
     second, rest = fields[0], fields[1 : FIELDS + 1]
     is_on_the_minute = set(second) == {"0"}
-    with_seconds = " ".join(rest) if is_on_the_minute else _interval(second, rest)
+    with_seconds = " ".join(rest) if is_on_the_minute else _equivalent_interval(second, rest)
     # Six fields that end in * may start with seconds or end with a year. The two readings differ up to sixtyfold.
     if not has_year and fields[-1] == "*" and _could_be_cron(fields[:FIELDS]):
         raise ValueError(
@@ -102,7 +102,7 @@ def _five_fields(fields: list[str]) -> list[str]:
     return rest
 
 
-def _interval(second: str, rest: list[str]) -> str | None:
+def _equivalent_interval(second: str, rest: list[str]) -> str | None:
     """Return the interval equivalent to a seconds-based expression such as "*/30 * * * * *", or None."""
     step = re.fullmatch(r"\*|[*0]/([1-9][0-9]?)", second)
     if step is None or any(field not in ANY for field in rest) or SECONDS_PER_MINUTE % int(step[1] or 1):

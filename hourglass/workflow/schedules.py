@@ -11,14 +11,14 @@ from enum import IntEnum
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES
-from hourglass.workflow.phase_arguments import Duration, seconds, whole
+from hourglass.workflow.phase_arguments import Duration, parse_seconds, require_int
 from hourglass.workflow.schedule_notations import is_cron, standard_notation
 
-LONGEST_S = 2**32 - 1
+MAX_DURATION_S = 2**32 - 1
 EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
 LAST_DAY = 1
 """The day-of-month mask that means "the last day of the month"."""
-ALL_RUNS = 2**32 - 1
+UNLIMITED_RUNS = 2**32 - 1
 """The value of `runs` that the contract treats as unlimited."""
 
 
@@ -46,11 +46,11 @@ class Cron:
     def __str__(self) -> str:
         """Format the masks as a cron expression, with a note if crontab(5) cannot express them."""
         fields = [
-            _field(self.minutes, 0, 59),
-            _field(self.hours, 0, 23),
-            "L" if self.days == LAST_DAY else _field(self.days, 1, 31),
-            _field(self.months, 1, 12),
-            _field(self.weekdays, 0, 6),
+            _format_cron_field(self.minutes, 0, 59),
+            _format_cron_field(self.hours, 0, 23),
+            "L" if self.days == LAST_DAY else _format_cron_field(self.days, 1, 31),
+            _format_cron_field(self.months, 1, 12),
+            _format_cron_field(self.weekdays, 0, 6),
         ]
         has_both = self.days != EVERY_DAY and self.weekdays != EVERY_WEEKDAY and not self.either_day
         return " ".join(fields) + (" (on days that are both)" if has_both else "")
@@ -108,7 +108,7 @@ class Schedule:
     """The start of the schedule in Unix seconds, or 0 to start immediately."""
     ends_at: int = 0
     """The end of the schedule in Unix seconds, or 0 for no end."""
-    runs: int = ALL_RUNS
+    runs: int = UNLIMITED_RUNS
 
 
 def schedule(
@@ -125,7 +125,7 @@ def schedule(
     where = f"schedule {str(when)!r}"
     notation = standard_notation(when) if isinstance(when, str) else when
     by_cron = isinstance(notation, str) and is_cron(notation)
-    interval_s = 0 if by_cron else seconds_in(notation, where)
+    interval_s = 0 if by_cron else parse_uint32_seconds(notation, where)
     if not by_cron and interval_s == 0:
         raise DefinitionError(f"{where}: an interval must be at least one second.")
     if overlap not in ("skip", "wait", "start"):
@@ -137,30 +137,30 @@ def schedule(
         when=str(when),
         interval_s=interval_s,
         cron=Cron.parse(str(notation)) if by_cron else None,
-        payload=_payload(payload, where),
+        payload=_validate_payload(payload, where),
         overlap=Overlap[overlap.upper()],
-        catch_up_s=seconds_in(catch_up, where),
-        first_at=_moment(starts, where),
-        ends_at=_moment(ends, where),
-        runs=ALL_RUNS if runs is None else whole(runs, where, "runs"),
+        catch_up_s=parse_uint32_seconds(catch_up, where),
+        first_at=_to_timestamp(starts, where),
+        ends_at=_to_timestamp(ends, where),
+        runs=UNLIMITED_RUNS if runs is None else require_int(runs, where, "runs"),
     )
 
 
-def _payload(payload: object, where: str) -> bytes:
+def _validate_payload(payload: object, where: str) -> bytes:
     if not isinstance(payload, bytes) or len(payload) > MAX_PAYLOAD_BYTES:
         raise DefinitionError(f"{where}: a payload must be bytes, at most {MAX_PAYLOAD_BYTES}.")
     return payload
 
 
-def seconds_in(time: Duration, where: str) -> int:
+def parse_uint32_seconds(time: Duration, where: str) -> int:
     """Convert a duration to whole seconds. Raises DefinitionError if it is invalid or does not fit in a uint32."""
-    total_s = seconds(time, where, "a time")
-    if not 0 <= total_s <= LONGEST_S:
-        raise DefinitionError(f"{where}: a time must be 0 to {LONGEST_S} seconds, not {total_s}.")
+    total_s = parse_seconds(time, where, "a time")
+    if not 0 <= total_s <= MAX_DURATION_S:
+        raise DefinitionError(f"{where}: a time must be 0 to {MAX_DURATION_S} seconds, not {total_s}.")
     return total_s
 
 
-def _moment(when: datetime | None, where: str) -> int:
+def _to_timestamp(when: datetime | None, where: str) -> int:
     if when is None:
         return 0
     if when.utcoffset() is None:
@@ -168,7 +168,7 @@ def _moment(when: datetime | None, where: str) -> int:
     return int(when.timestamp())
 
 
-def _field(mask: int, first: int, last: int) -> str:
+def _format_cron_field(mask: int, first: int, last: int) -> str:
     """Format a bit mask as a cron field: "*", or a list of numbers and ranges."""
     bits = [bit for bit in range(first, last + 1) if mask >> bit & 1]
     if len(bits) == last - first + 1:
@@ -188,12 +188,12 @@ def _mask(bits: Iterable[int]) -> int:
 
 DAY_S = 86_400
 DAYS_OF_MONTH = 30.4
-MOST_DAYS = 3_650
+MAX_FORECAST_DAYS = 3_650
 MONTHS, DAYS_OF_WEEK = 12, 7
 
 
 @dataclass(frozen=True, slots=True)
-class Spent:
+class RecentSpending:
     """A schedule's spending on its last two active days. Days are counted from the Unix epoch."""
 
     day: int = 0
@@ -201,12 +201,14 @@ class Spent:
     day_before: int = 0
     wei_before: int = 0
 
-    def on(self, now: int) -> int:
+    def spent_on_day(self, now: int) -> int:
         """Return the wei spent on the day that contains the timestamp `now`."""
         return self.wei if self.day == now // DAY_S else 0
 
 
-def lasts_until(balance_wei: int, spent: Spent, limit_wei: int, now: int, expected_wei: float) -> int | None:
+def estimate_depletion_time(
+    balance_wei: int, spent: RecentSpending, limit_wei: int, now: int, expected_wei: float
+) -> int | None:
     """Estimate the Unix time at which the deposit runs out. Return None if it lasts more than ten years.
 
     `expected_wei` is the daily spending expected from the schedule's frequency, used until a full day has been
@@ -217,12 +219,12 @@ def lasts_until(balance_wei: int, spent: Spent, limit_wei: int, now: int, expect
     else:
         daily_wei = max(expected_wei, spent.wei)
     daily_wei = min(daily_wei, limit_wei)
-    if daily_wei <= 0 or balance_wei > daily_wei * MOST_DAYS:
+    if daily_wei <= 0 or balance_wei > daily_wei * MAX_FORECAST_DAYS:
         return None
     return now + int(balance_wei / daily_wei * DAY_S)
 
 
-def due_per_day(schedule: Schedule) -> float:
+def occurrences_per_day(schedule: Schedule) -> float:
     """Return the average number of occurrences per day."""
     if schedule.cron is None:
         return DAY_S / schedule.interval_s

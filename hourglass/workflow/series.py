@@ -13,12 +13,23 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.workflow import abi
 from hourglass.workflow.abi import WORD
-from hourglass.workflow.definition import KEEPS_LATEST, MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES, marks_stream
+from hourglass.workflow.definition import (
+    MAX_OBSERVATION_BYTES,
+    MAX_RESULT_BYTES,
+    STREAM_PREFIX,
+    is_stream_metadata,
+)
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
-from hourglass.workflow.streams import END_S, END_SHARE, LARGEST_VALUE, StreamValue, latest_result
+from hourglass.workflow.streams import (
+    FINAL_MARGIN_DIVISOR,
+    FINAL_MARGIN_S,
+    MAX_STREAM_VALUE_BYTES,
+    StreamValue,
+    latest_result,
+)
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
 from hourglass.workflow.value_codecs import ValueType
 
@@ -35,7 +46,7 @@ MAX_STREAM_TICKS = 7 * 24 * 3_600
 
 DEFAULT_REDUCER = stake_weighted_median.name
 """The default reducer's name, which is omitted from the metadata of a series."""
-DELIVERS = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
+DELIVERY_RULE_PATTERN = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
 """Matches a stream's `deliver_when` rule in its metadata: the deviation in basis points and the heartbeat in seconds.
 """
 
@@ -108,7 +119,7 @@ def decode_series(data: bytes) -> Series[bytes]:
     return Series(ticks, dict(zip(present, values, strict=True)), stopped)
 
 
-def series_of(inner: ValueType[T]) -> ValueType[Series[T]]:
+def series_codec(inner: ValueType[T]) -> ValueType[Series[T]]:
     """Return the codec for a series whose values use the codec `inner`."""
 
     def to_bytes(series: Series[T]) -> bytes:
@@ -192,12 +203,12 @@ def encode_continuous(
     if keeps_latest:
         if updates:
             raise ValueError("a phase that keeps the latest value has updates until its timeout")
-        if DELIVERS.match(reducer):
+        if DELIVERY_RULE_PATTERN.match(reducer):
             raise ValueError("a reducer's name can't begin with 'deliver='")
         rule = "" if deliver_when is None else f"deliver={deliver_when.deviation},{deliver_when.heartbeat_s} "
-        return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, KEEPS_LATEST + rule + reducer])
-    if reducer.startswith(KEEPS_LATEST):
-        raise ValueError(f"a reducer's name can't begin with {KEEPS_LATEST!r}")
+        return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, STREAM_PREFIX + rule + reducer])
+    if reducer.startswith(STREAM_PREFIX):
+        raise ValueError(f"a reducer's name can't begin with {STREAM_PREFIX!r}")
     if reducer == DEFAULT_REDUCER:
         return abi.encode(["uint256", "uint256"], [interval_s, updates])
     return abi.encode(["uint256", "uint256", "string"], [interval_s, updates, reducer])
@@ -209,9 +220,9 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
         interval_s, updates = abi.decode(["uint256", "uint256"], metadata)
         return ContinuousPlan(interval_s, updates, DEFAULT_REDUCER)
     plan = ContinuousPlan(*abi.decode(["uint256", "uint256", "string"], metadata))
-    if marks_stream(metadata):
-        reducer, rule = plan.reducer.removeprefix(KEEPS_LATEST), None
-        if rule_match := DELIVERS.match(reducer):
+    if is_stream_metadata(metadata):
+        reducer, rule = plan.reducer.removeprefix(STREAM_PREFIX), None
+        if rule_match := DELIVERY_RULE_PATTERN.match(reducer):
             reducer = reducer[rule_match.end() :]
             rule = UpdateRule(BasisPoints(int(rule_match[1])), int(rule_match[2]))
         return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule)
@@ -248,23 +259,23 @@ class TickSchedule:
         """The number of ticks in this attempt."""
         length_s = self.deadline - self.started_at
         if self.keeps_latest:
-            length_s -= min(END_S, length_s // END_SHARE)
+            length_s -= min(FINAL_MARGIN_S, length_s // FINAL_MARGIN_DIVISOR)
         fitting = -(-length_s // self.interval_s)
         max_ticks = MAX_STREAM_TICKS if self.keeps_latest else MAX_TICKS
         return max(0, min(self.updates or max_ticks, fitting))
 
     @property
-    def largest_value(self) -> int:
+    def max_value_bytes(self) -> int:
         """The maximum size of one tick's value, in bytes."""
         if self.keeps_latest:
-            return LARGEST_VALUE
-        return min(largest_value(self.ticks), MAX_OBSERVATION_BYTES - 1)
+            return MAX_STREAM_VALUE_BYTES
+        return min(max_series_value_bytes(self.ticks), MAX_OBSERVATION_BYTES - 1)
 
     def certified_value(self, data: bytes) -> "CertifiedValue":
         """Decode a tick's signed value. Raises ValueError if it is malformed or too large for this schedule."""
         if self.keeps_latest:
             return StreamValue.decode(data)
-        value, max_bytes = TickValue.decode(data), self.largest_value
+        value, max_bytes = TickValue.decode(data), self.max_value_bytes
         if len(value.value) > max_bytes:
             raise ValueError(
                 f"a value of {self.ticks} ticks may have up to {max_bytes} bytes, not {len(value.value)}"
@@ -292,7 +303,7 @@ class TickSchedule:
         return ChainTime(due + min(self.interval_s, max(self.deadline - due, 0) // 2))
 
     @property
-    def over_at(self) -> ChainTime:
+    def last_window_end(self) -> ChainTime:
         """The time at which the last tick's window closes, or the start time if there are no ticks."""
         return self.closes(self.ticks) if self.ticks else ChainTime(self.started_at)
 
@@ -305,7 +316,7 @@ class TickSchedule:
         tick = self.tick_at(now)
         if tick < self.ticks:
             return self.due(tick + 1)
-        return self.over_at if now < self.over_at else None
+        return self.last_window_end if now < self.last_window_end else None
 
     def signable_since(self, tick: int) -> ChainTime:
         """Return the earliest head block timestamp at which an operator could have signed this tick."""
@@ -319,7 +330,7 @@ def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSch
     Raises ValueError for malformed metadata, which the contract rejects at registration.
     """
     interval_s, updates = abi.decode(["uint256", "uint256"], metadata[: 2 * abi.WORD])
-    if marks_stream(metadata):
+    if is_stream_metadata(metadata):
         return TickSchedule(started_at, interval_s, 0, deadline, keeps_latest=True)
     return TickSchedule(started_at, interval_s, updates, deadline)
 
@@ -336,7 +347,7 @@ def certified_value(data: bytes) -> CertifiedValue:
         return TickValue.decode(data)
 
 
-def ended_at(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], now: float) -> Tick | None:
+def final_tick(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], now: float) -> Tick | None:
     """Return the last tick of the series if the series has ended at `now`, otherwise None.
 
     A series ends at the first tick whose quorum voted to stop, or else when its last scheduled tick is certified or
@@ -346,10 +357,10 @@ def ended_at(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], n
     if stops:
         return min(stops)
     last = Tick(schedule.ticks)
-    return last if last in certified or now >= schedule.over_at else None
+    return last if last in certified or now >= schedule.last_window_end else None
 
 
-def largest_value(ticks: int) -> int:
+def max_series_value_bytes(ticks: int) -> int:
     """Return the maximum bytes per value at which a series of `ticks` ticks fits in a result.
 
     The encoding adds two words per value and six words per series, and pads each value to whole words.

@@ -6,28 +6,28 @@ from hourglass.workflow.definition import PhaseDefinition, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex, Round
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import chain_events, decided
+from hourglass.workflow.trigger_rules import chain_events, evaluate_from_results
 
-FIRST_ROUND_AHEAD = Round(2**31)
+FIRST_SPECULATIVE_ROUND = Round(2**31)
 """The first round number reserved for speculative signatures. A separate range keeps round 0 available if a speculative
 result is discarded. The state machine defines the same constant.
 """
-ROUNDS_AHEAD = 32
+SPECULATIVE_ROUND_COUNT = 32
 """The number of speculative rounds that the state machine accepts: one per aggregator that it can list."""
-HANDLER_ROUNDS_AHEAD = range(FIRST_ROUND_AHEAD, FIRST_ROUND_AHEAD + 4)
+SPECULATIVE_HANDLER_ROUNDS = range(FIRST_SPECULATIVE_ROUND, FIRST_SPECULATIVE_ROUND + 4)
 """The speculative rounds in which agents sign handler results. Each wrong prediction uses up one round. Requests are
 unauthenticated, so this range also limits how many signatures a third party can obtain.
 """
-AHEAD_OF_START = "ahead of its start"
+SPECULATIVE_LABEL = "ahead of its start"
 """The label shown to users for messages about a phase that had not yet started on-chain."""
 
 
 def round_name(round: Round) -> str:
     """Format a round number for use within a sentence."""
-    return f"the round {AHEAD_OF_START}" if round >= FIRST_ROUND_AHEAD else f"round {round}"
+    return f"the round {SPECULATIVE_LABEL}" if round >= FIRST_SPECULATIVE_ROUND else f"round {round}"
 
 
-def can_go_ahead(phase: PhaseDefinition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool:
+def can_run_speculatively(phase: PhaseDefinition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool:
     """Return True if the definition allows the phase to be executed speculatively from its dependencies' results.
 
     The phase must have no ticks and no trigger source, and those results alone must satisfy its condition.
@@ -37,4 +37,4 @@ def can_go_ahead(phase: PhaseDefinition, results: Iterable[tuple[PhaseIndex, byt
     if not phase.trigger_condition:
         return True
     condition = decode(phase.trigger_condition, phase.dependencies)
-    return decided(condition, results) is True and not chain_events(condition)
+    return evaluate_from_results(condition, results) is True and not chain_events(condition)

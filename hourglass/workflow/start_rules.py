@@ -23,13 +23,13 @@ UNSIGNED = re.compile(r"uint\d*")
 
 
 @dataclass(frozen=True, slots=True)
-class LargeEvent(ChainEvent):
+class MinimumAmountEvent(ChainEvent):
     """An event filter that also requires the first word of the log's data to be at least `at_least`."""
 
     at_least: int = 0
 
 
-class WithPhases(Protocol):
+class UpstreamWorkflow(Protocol):
     """The part of the `Workflow` interface that `Workflow.after` needs from the upstream workflow."""
 
     name: str
@@ -133,13 +133,13 @@ class AutomaticStarts:
         assert isinstance(event_filter, ChainEvent)
         if at_least:
             _check_amount(abi_signatures.event(event), len(topic_filters), at_least)
-            event_filter = LargeEvent(event_filter.emitter, event_filter.topics, at_least)
+            event_filter = MinimumAmountEvent(event_filter.emitter, event_filter.topics, at_least)
         self.awaited.append(event_filter)
         return event_filter
 
     def after(
         self,
-        workflow: WithPhases | str,
+        workflow: UpstreamWorkflow | str,
         phase: PhaseReference[Any] | str,
         *,
         creator: Address | str | None = None,

@@ -15,12 +15,12 @@ from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address
 from hourglass.workflow.value_codecs import value_type_of
 
-COMPLETED = bytes.fromhex("72802adb7c79e988bfe9f4bfc2e234691c1c723d529d42da3acf8ac64ca7fd40")
+PHASE_COMPLETED_TOPIC = bytes.fromhex("72802adb7c79e988bfe9f4bfc2e234691c1c723d529d42da3acf8ac64ca7fd40")
 """keccak256("PhaseCompleted(bytes32,uint32,uint32,uint32,bytes,uint256,uint256,address)")."""
-LOGGED_TOPICS = 3
-ALL_TOPICS = 6
-ANY = bytes(WORD_BYTES)
-DATA = ("uint32", "uint32", "bytes", "uint256", "uint256", "address")
+LOGGED_TOPIC_COUNT = 3
+EXTENDED_TOPIC_COUNT = 6
+WILDCARD_TOPIC = bytes(WORD_BYTES)
+PHASE_COMPLETED_DATA_ABI = ("uint32", "uint32", "bytes", "uint256", "uint256", "address")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,10 @@ class AwaitedResult:
     def event(self, creator: Address, state_machine: Address) -> ResultEvent:
         """Build the log filter, using `creator` and `state_machine` as defaults."""
         origin = origin_topics(self.creator or creator, self.workflow, self.phase)
-        return ResultEvent(self.state_machine or state_machine, (COMPLETED, ANY, ANY, *origin))
+        return ResultEvent(
+            self.state_machine or state_machine,
+            (PHASE_COMPLETED_TOPIC, WILDCARD_TOPIC, WILDCARD_TOPIC, *origin),
+        )
 
 
 def origin_topics(creator: Address, workflow: str, phase: str) -> tuple[bytes, bytes, bytes]:
@@ -61,19 +64,19 @@ def name_topics(workflow: str, phase: str) -> tuple[bytes, bytes]:
 
 def is_result(topics: tuple[bytes | None, ...]) -> bool:
     """Return True if the topics are those of a `PhaseCompleted` log extended with the synthetic topics."""
-    return len(topics) == ALL_TOPICS and topics[0] == COMPLETED
+    return len(topics) == EXTENDED_TOPIC_COUNT and topics[0] == PHASE_COMPLETED_TOPIC
 
 
-def logged_data(result: bytes) -> bytes:
+def encode_result_log_data(result: bytes) -> bytes:
     """Encode the data of a `PhaseCompleted` log for `result`, with placeholder values for the other fields."""
-    return abi.encode(DATA, (1, 0, result, 1, 1, ANY[:ADDRESS_BYTES]))
+    return abi.encode(PHASE_COMPLETED_DATA_ABI, (1, 0, result, 1, 1, WILDCARD_TOPIC[:ADDRESS_BYTES]))
 
 
 T = TypeVar("T")
 
-MARK = bytes.fromhex("40386f0e33567c0ea4be782fadd75ce2ca5baa8a5504c10ff225c7d6ee5d7281")
+EVENT_PAYLOAD_PREFIX = bytes.fromhex("40386f0e33567c0ea4be782fadd75ce2ca5baa8a5504c10ff225c7d6ee5d7281")
 """The prefix of an event payload: keccak256("Hourglass event")."""
-SHAPE = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
+EVENT_PAYLOAD_ABI = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
 MAX_DATA_BYTES = MAX_RESULT_BYTES + 7 * WORD_BYTES
 """The maximum data size of an event that can start an execution: that of a `PhaseCompleted` log with the largest
 result.
@@ -147,40 +150,41 @@ class StartingEvent:
         """The undecoded upstream result. Raises ValueError if the event is not a workflow's result."""
         if not is_result(self.topics):
             raise ValueError("this execution was started by another event, not by a workflow's result")
-        result: bytes = abi.decode(DATA, self.data)[2]
+        result: bytes = abi.decode(PHASE_COMPLETED_DATA_ABI, self.data)[2]
         return result
 
 
-def event_in(payload: bytes) -> StartingEvent | None:
+def decode_event_payload(payload: bytes) -> StartingEvent | None:
     """Decode the event from an execution's payload. Return None if the payload is not an event payload."""
-    if not payload.startswith(MARK):
+    if not payload.startswith(EVENT_PAYLOAD_PREFIX):
         return None
     try:
-        _, emitter, transaction_hash, index, topics, data = abi.decode(SHAPE, payload)
+        _, emitter, transaction_hash, index, topics, data = abi.decode(EVENT_PAYLOAD_ABI, payload)
     except ValueError:
         return None
     return StartingEvent(Address(emitter), transaction_hash, index, tuple(topics), data)
 
 
-def payload_of(event: StartingEvent) -> bytes:
+def encode_event_payload(event: StartingEvent) -> bytes:
     """Encode the payload with which a schedule starts an execution for this event."""
-    return whole_payload(shortened(event))
+    return encode_full_event_payload(hash_if_oversized(event))
 
 
-def shortened(event: StartingEvent) -> StartingEvent:
+def hash_if_oversized(event: StartingEvent) -> StartingEvent:
     """Return the event itself or, if it is too large for a payload, a placeholder that commits to it.
 
     The placeholder's emitter is the zero address, which never emits logs. Its data holds the real emitter and the hash
     of the real data.
     """
-    if len(whole_payload(event)) <= MAX_PAYLOAD_BYTES or len(event.data) > MAX_DATA_BYTES:
+    if len(encode_full_event_payload(event)) <= MAX_PAYLOAD_BYTES or len(event.data) > MAX_DATA_BYTES:
         return event
     hashed = abi.encode(("address", "bytes32"), (event.emitter, keccak(event.data)))
     return replace(event, emitter=ZERO_ADDRESS, data=hashed)
 
 
-def whole_payload(event: StartingEvent) -> bytes:
+def encode_full_event_payload(event: StartingEvent) -> bytes:
     """Encode the event as a payload with its full data, regardless of size. Handlers receive this form."""
     return abi.encode(
-        SHAPE, (MARK, event.emitter, event.transaction_hash, event.index, event.topics, event.data)
+        EVENT_PAYLOAD_ABI,
+        (EVENT_PAYLOAD_PREFIX, event.emitter, event.transaction_hash, event.index, event.topics, event.data),
     )

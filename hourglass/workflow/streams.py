@@ -17,13 +17,13 @@ T = TypeVar("T")
 LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")
 """The ABI types of a stream's result: tick count, certified count, timestamp of the latest value, and that value."""
 
-MARK = 2
+STREAM_VALUE_TAG = 2
 """The first byte of a stream's signed value. Signed values of a series start with 0 or 1."""
 TIME_BYTES, COUNT_BYTES = 8, 4
 HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
-LARGEST_VALUE = MAX_OBSERVATION_BYTES - HEADER_BYTES
+MAX_STREAM_VALUE_BYTES = MAX_OBSERVATION_BYTES - HEADER_BYTES
 """The maximum size of one stream value, in bytes."""
-END_S, END_SHARE = 60, 4
+FINAL_MARGIN_S, FINAL_MARGIN_DIVISOR = 60, 4
 """No tick is due in the last 60 seconds of a stream, or in its last quarter if that is shorter. This leaves time to
 mine the result.
 """
@@ -33,7 +33,7 @@ MAX_STREAM_PAYLOAD_BYTES = 4_000
 """The maximum payload of a stream. Clients send it hex-encoded in a URL, and servers limit request lines to 8,190
 bytes.
 """
-KEPT_TICKS = 8
+RETAINED_TICKS = 8
 """The number of recent stream ticks that an aggregator retains, and requests again after a restart."""
 
 
@@ -78,15 +78,15 @@ class StreamValue:
     def encode(self) -> bytes:
         """Encode as the byte 2, the time as a uint64, the count as a uint32, and then the value."""
         time, count = self.time.to_bytes(TIME_BYTES, "big"), self.count.to_bytes(COUNT_BYTES, "big")
-        return bytes([MARK]) + time + count + self.value
+        return bytes([STREAM_VALUE_TAG]) + time + count + self.value
 
     @classmethod
     def decode(cls, data: bytes) -> "StreamValue":
         """Decode a stream value. Raises ValueError if it is malformed or too large."""
-        if len(data) < HEADER_BYTES or data[0] != MARK:
+        if len(data) < HEADER_BYTES or data[0] != STREAM_VALUE_TAG:
             raise ValueError("a stream's value must begin with 2, its time and its count")
-        if len(data) > HEADER_BYTES + LARGEST_VALUE:
-            raise ValueError(f"a stream's value may have up to {LARGEST_VALUE} bytes")
+        if len(data) > HEADER_BYTES + MAX_STREAM_VALUE_BYTES:
+            raise ValueError(f"a stream's value may have up to {MAX_STREAM_VALUE_BYTES} bytes")
         time, count = data[1 : 1 + TIME_BYTES], data[1 + TIME_BYTES : HEADER_BYTES]
         return cls(ChainTime(int.from_bytes(time, "big")), int.from_bytes(count, "big"), data[HEADER_BYTES:])
 
@@ -104,7 +104,7 @@ def decode_latest(data: bytes) -> Latest[bytes]:
     return Latest(ticks, count, ChainTime(time), value if count else None)
 
 
-def latest_of(inner: ValueType[T]) -> ValueType[Latest[T]]:
+def latest_codec(inner: ValueType[T]) -> ValueType[Latest[T]]:
     """Return the codec for the result of a stream whose values use the codec `inner`."""
 
     def to_bytes(latest: Latest[T]) -> bytes:

@@ -19,7 +19,7 @@ TOLERANCE_S = 1
 def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
     """Return the time for scheduling ticks, in Unix seconds: the local `clock` if it is plausible.
 
-    `newest` is the head block's timestamp, and `known_s` is the time since the node first saw that block. Their sum
+    `newest` is the head block's timestamp, and `open_for_s` is the time since the node first saw that block. Their sum
     replaces the local clock if the clock is behind that sum, or more than `LEAD_S` ahead of the block.
     """
     lower_bound = newest + min(max(known_s, 0.0), LEAD_S)
@@ -30,15 +30,15 @@ def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
 class TickClock:
     """A node's tick clock, which tracks when the node first saw the head block."""
 
-    _newest: ChainTime = ChainTime(0)
-    _known_since: float = 0.0
+    _head_timestamp: ChainTime = ChainTime(0)
+    _head_seen_at: float = 0.0
 
     def now(self, clock: float, newest: ChainTime) -> float:
         """Return the tick time, given the local clock and the head block's timestamp."""
-        if newest != self._newest:
-            self._newest, self._known_since = newest, clock
-        return tick_time(clock, newest, clock - self._known_since)
+        if newest != self._head_timestamp:
+            self._head_timestamp, self._head_seen_at = newest, clock
+        return tick_time(clock, newest, clock - self._head_seen_at)
 
-    def now_without_news(self, clock: float) -> float:
+    def now_from_last_head(self, clock: float) -> float:
         """Return the tick time, using the head block timestamp from the last call to `now`."""
-        return self.now(clock, self._newest)
+        return self.now(clock, self._head_timestamp)

@@ -27,13 +27,13 @@ DELIVERIES = Address(bytes(ADDRESS_BYTES))
 """A placeholder emitter for the `Deliveries` contract, whose address is not part of a definition. It is the zero
 address, which never emits logs.
 """
-DELIVERED = bytes.fromhex("93b85159ecda3646860e2779ab7763bb098cfd67185b25b031316fdff87cbcbf")
+DELIVERED_TOPIC = bytes.fromhex("93b85159ecda3646860e2779ab7763bb098cfd67185b25b031316fdff87cbcbf")
 """keccak256("Delivered(bytes32,uint32,address)"), precomputed so that loading a workflow file does not need keccak."""
 DECIDED_BY_CODE = bytes.fromhex("788f72dbea322a598a5e8492feb0204e8ff500db4e01ac0a9100f9122110bb76")
 """The topic of the placeholder event, which no log matches, that is stored for a condition computed by code. It is
 keccak256("Hourglass: the workflow's code gives the condition").
 """
-PHASE_MARK = 1 << 255
+PHASE_TOPIC_OFFSET = 1 << 255
 """An offset added to a phase index in a topic filter, because a topic of 0 would be a wildcard."""
 
 
@@ -98,7 +98,7 @@ class PriceThreshold:
     is_greater: bool
 
     def __post_init__(self) -> None:
-        _require_whole(self.threshold, "a price threshold", 0, MAX_VALUE, "TriggerValueOutOfRange")
+        _require_int_in_range(self.threshold, "a price threshold", 0, MAX_VALUE, "TriggerValueOutOfRange")
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class TimeThreshold:
     timestamp: int
 
     def __post_init__(self) -> None:
-        _require_whole(self.timestamp, "a time", 0, UINT256_MAX)
+        _require_int_in_range(self.timestamp, "a time", 0, UINT256_MAX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ class BlockThreshold:
     number: int
 
     def __post_init__(self) -> None:
-        _require_whole(self.number, "a block number", 0, UINT256_MAX)
+        _require_int_in_range(self.number, "a block number", 0, UINT256_MAX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +153,7 @@ class MultiSig:
                     f"signer {signer} is listed twice: list each once.", "TriggerDuplicateSigner"
                 )
             seen.add(signer)
-        _require_whole(
+        _require_int_in_range(
             self.required,
             "the number of required approvals",
             1,
@@ -170,8 +170,8 @@ class OracleValue:
     tolerance: int
 
     def __post_init__(self) -> None:
-        _require_whole(self.expected, "an expected value", 0, MAX_VALUE, "TriggerValueOutOfRange")
-        _require_whole(self.tolerance, "a tolerance", 0, UINT256_MAX)
+        _require_int_in_range(self.expected, "an expected value", 0, MAX_VALUE, "TriggerValueOutOfRange")
+        _require_int_in_range(self.tolerance, "a tolerance", 0, UINT256_MAX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,13 +183,15 @@ class ResultCompare:
     value: int
 
     def __post_init__(self) -> None:
-        _require_whole(self.phase_index, "a phase's index", 0, UINT32_MAX)
+        _require_int_in_range(self.phase_index, "a phase's index", 0, UINT32_MAX)
         if not isinstance(self.comparison, Comparison):
             raise TriggerError(
                 f"{self.comparison!r} is not a comparison: use one of Comparison.",
                 "TriggerUnknownComparison",
             )
-        _require_whole(self.value, "the value that a result is compared with", -MAX_VALUE - 1, MAX_VALUE)
+        _require_int_in_range(
+            self.value, "the value that a result is compared with", -MAX_VALUE - 1, MAX_VALUE
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,22 +264,25 @@ class ResultDelivered:
     """The ID of the consumer's destination chain, or None for the workflow's own chain."""
 
     def __post_init__(self) -> None:
-        _require_whole(self.phase_index, "a phase's index", 0, UINT32_MAX)
+        _require_int_in_range(self.phase_index, "a phase's index", 0, UINT32_MAX)
         if self.chain_id is not None:
-            _require_whole(self.chain_id, "a chain's id", 1, UINT64_MAX)
+            _require_int_in_range(self.chain_id, "a chain's id", 1, UINT64_MAX)
 
     @property
     def event(self) -> ChainEvent:
         """The event filter that represents this condition on-chain."""
-        phase = (PHASE_MARK + self.phase_index).to_bytes(WORD_BYTES, "big")
+        phase = (PHASE_TOPIC_OFFSET + self.phase_index).to_bytes(WORD_BYTES, "big")
         where = () if self.chain_id is None else (self.chain_id.to_bytes(WORD_BYTES, "big"),)
-        return ChainEvent(DELIVERIES, (DELIVERED, ANY_TOPIC, phase, *where))
+        return ChainEvent(DELIVERIES, (DELIVERED_TOPIC, ANY_TOPIC, phase, *where))
 
     @classmethod
     def from_event(cls, event: ChainEvent) -> "ResultDelivered | None":
         """Return the delivery condition that an event filter represents, or None for an ordinary event filter."""
         numbers = [int.from_bytes(topic, "big") for topic in event.topics[2:]]
-        phase, chain_id = numbers[0] - PHASE_MARK if numbers else -1, numbers[1] if len(numbers) > 1 else None
+        phase, chain_id = (
+            numbers[0] - PHASE_TOPIC_OFFSET if numbers else -1,
+            numbers[1] if len(numbers) > 1 else None,
+        )
         if not 0 <= phase <= UINT32_MAX or (chain_id is not None and not 0 < chain_id <= UINT64_MAX):
             return None
         delivery = cls(PhaseIndex(phase), None if chain_id is None else ChainId(chain_id))
@@ -345,7 +350,7 @@ Condition = (
 )
 
 
-def _require_whole(value: object, label: str, low: int, high: int, rule: str = "") -> None:
+def _require_int_in_range(value: object, label: str, low: int, high: int, rule: str = "") -> None:
     if type(value) is not int:
         raise TriggerError(f"{label} must be a whole number, not {value!r}.", rule)
     if not low <= value <= high:

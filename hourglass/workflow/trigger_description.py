@@ -24,7 +24,7 @@ from hourglass.workflow.trigger_conditions import (
     TimeThreshold,
 )
 
-COMPARED = {
+COMPARISON_PHRASES = {
     Comparison.EQUAL: "is",
     Comparison.NOT_EQUAL: "is not",
     Comparison.LESS: "is below",
@@ -47,24 +47,24 @@ def _phrase(condition: Condition) -> str:
         case PriceThreshold(threshold, is_greater):
             return f"the price is {'above' if is_greater else 'below'} {threshold}"
         case TimeThreshold(timestamp):
-            return f"the chain's time has reached {timestamp}{_date(timestamp)}"
+            return f"the chain's time has reached {timestamp}{_format_date_suffix(timestamp)}"
         case BlockThreshold(number):
             return f"the chain has reached block {number}"
         case DataHash(digest):
             return f"the data's keccak256 is 0x{digest.hex()}"
         case MultiSig(signers, required):
-            return f"{required} of {_listed(signers)} {'has' if required == 1 else 'have'} approved"
+            return f"{required} of {_join_with_commas(signers)} {'has' if required == 1 else 'have'} approved"
         case OracleValue(expected, tolerance):
             return f"the value is within {tolerance} of {expected}"
         case ResultCompare(phase_index, comparison, value):
-            return f"the result of phase {phase_index} {COMPARED[comparison]} {value}"
+            return f"the result of phase {phase_index} {COMPARISON_PHRASES[comparison]} {value}"
         case ChainEvent(emitter, topics):
             filtered = (
                 " and arguments that the workflow's code accepts"
                 if isinstance(condition, FilteredEvent)
                 else ""
             )
-            return f"{emitter} has logged an event with topics {_listed(map(_topic_text, topics))}{filtered}"
+            return f"{emitter} has logged an event with topics {_join_with_commas(map(_topic_text, topics))}{filtered}"
         case ResultDelivered(phase_index, chain_id):
             where = "" if chain_id is None else f" on chain {chain_id}"
             return f"the result of phase {phase_index} has been delivered{where}"
@@ -78,14 +78,14 @@ def _phrase(condition: Condition) -> str:
             return f"it is not true that {_phrase(child)}"
 
 
-def _date(timestamp: int) -> str:
+def _format_date_suffix(timestamp: int) -> str:
     try:
         return f" ({datetime.fromtimestamp(timestamp, UTC):%Y-%m-%d %H:%M:%S} UTC)"
     except (ValueError, OverflowError, OSError):
         return ""  # The timestamp is outside datetime's range, so omit the date.
 
 
-def _listed(items: Iterable[object]) -> str:
+def _join_with_commas(items: Iterable[object]) -> str:
     return ", ".join(map(str, items))
 
 

@@ -46,14 +46,14 @@ MAX_DEPTH = 4
 MAX_CONDITIONS = 16
 """The count includes ALL, ANY and NOT nodes."""
 
-ENVELOPE = ("uint8", "bytes")
-CHILDREN = ("bytes[]",)
+ENVELOPE_ABI = ("uint8", "bytes")
+CHILDREN_ABI = ("bytes[]",)
 
 
 def encode(condition: Condition) -> bytes:
     """Encode a condition. Raises TriggerError if it is invalid, too deep, too large or has too many parts."""
     require_condition(condition)
-    encoded = _encode(condition, _Budget(), 1)
+    encoded = _encode(condition, _ComplexityLimiter(), 1)
     _require_size(encoded)
     return encoded
 
@@ -61,7 +61,7 @@ def encode(condition: Condition) -> bytes:
 def decode(data: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
     """Decode the condition of a phase with these dependencies. Raises TriggerError if the contract would reject it."""
     _require_size(data)
-    return _decode(data, frozenset(dependencies), _Budget(), 1)
+    return _decode(data, frozenset(dependencies), _ComplexityLimiter(), 1)
 
 
 def encode_log(emitter: Address, topics: Sequence[bytes], data: bytes) -> bytes:
@@ -70,7 +70,7 @@ def encode_log(emitter: Address, topics: Sequence[bytes], data: bytes) -> bytes:
 
 
 @dataclass(slots=True)
-class _Budget:
+class _ComplexityLimiter:
     """Enforces the limits on nesting depth and number of conditions during a traversal."""
 
     conditions: int = 0
@@ -101,7 +101,7 @@ def _require_size(encoded: bytes) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class _Leaf:
+class _LeafCodec:
     """The Python class, ABI parameter types and constructor of one leaf condition type."""
 
     python_type: type[Condition]
@@ -125,24 +125,26 @@ def _chain_event(emitter: Address, topics: tuple[bytes, ...]) -> ChainEvent | Re
     return ResultDelivered.from_event(event) or event
 
 
-LEAVES: dict[TriggerConditionType, _Leaf] = {
-    TriggerConditionType.NONE: _Leaf(Always, (), Always),
-    TriggerConditionType.PRICE_THRESHOLD: _Leaf(PriceThreshold, ("uint256", "bool"), PriceThreshold),
-    TriggerConditionType.TIME_THRESHOLD: _Leaf(TimeThreshold, ("uint256",), TimeThreshold),
-    TriggerConditionType.DATA_HASH: _Leaf(DataHash, ("bytes32",), DataHash),
-    TriggerConditionType.MULTI_SIG: _Leaf(MultiSig, ("address[]", "uint256"), MultiSig),
-    TriggerConditionType.ORACLE_VALUE: _Leaf(OracleValue, ("uint256", "uint256"), OracleValue),
-    TriggerConditionType.BLOCK_THRESHOLD: _Leaf(BlockThreshold, ("uint256",), BlockThreshold),
-    TriggerConditionType.RESULT_COMPARE: _Leaf(ResultCompare, ("uint32", "uint8", "int256"), _result_compare),
-    TriggerConditionType.CHAIN_EVENT: _Leaf(ChainEvent, ("address", "bytes32[]"), _chain_event),
+LEAVES: dict[TriggerConditionType, _LeafCodec] = {
+    TriggerConditionType.NONE: _LeafCodec(Always, (), Always),
+    TriggerConditionType.PRICE_THRESHOLD: _LeafCodec(PriceThreshold, ("uint256", "bool"), PriceThreshold),
+    TriggerConditionType.TIME_THRESHOLD: _LeafCodec(TimeThreshold, ("uint256",), TimeThreshold),
+    TriggerConditionType.DATA_HASH: _LeafCodec(DataHash, ("bytes32",), DataHash),
+    TriggerConditionType.MULTI_SIG: _LeafCodec(MultiSig, ("address[]", "uint256"), MultiSig),
+    TriggerConditionType.ORACLE_VALUE: _LeafCodec(OracleValue, ("uint256", "uint256"), OracleValue),
+    TriggerConditionType.BLOCK_THRESHOLD: _LeafCodec(BlockThreshold, ("uint256",), BlockThreshold),
+    TriggerConditionType.RESULT_COMPARE: _LeafCodec(
+        ResultCompare, ("uint32", "uint8", "int256"), _result_compare
+    ),
+    TriggerConditionType.CHAIN_EVENT: _LeafCodec(ChainEvent, ("address", "bytes32[]"), _chain_event),
 }
-KIND_OF = {leaf.python_type: kind for kind, leaf in LEAVES.items()}
+TYPE_BY_CLASS = {leaf.python_type: kind for kind, leaf in LEAVES.items()}
 
 
 # ── Encoding ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _encode(condition: Condition, budget: _Budget, depth: int) -> bytes:
+def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> bytes:
     budget.add(depth)
     match condition:
         case AllOf(conditions):
@@ -155,23 +157,23 @@ def _encode(condition: Condition, budget: _Budget, depth: int) -> bytes:
             leaf = other.event if isinstance(other, ResultDelivered | DecidedByCode) else other
             if isinstance(leaf, FilteredEvent):
                 raise TriggerError("a definition can't hold `where`: use it only in a phase's `when`.")
-            kind = KIND_OF[type(leaf)]
+            kind = TYPE_BY_CLASS[type(leaf)]
             params = abi.encode(
                 LEAVES[kind].params, [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf)]
             )
-    return abi.encode(ENVELOPE, [int(kind), params])
+    return abi.encode(ENVELOPE_ABI, [int(kind), params])
 
 
-def _encode_children(conditions: tuple[Condition, ...], budget: _Budget, depth: int) -> bytes:
-    return abi.encode(CHILDREN, [[_encode(child, budget, depth + 1) for child in conditions]])
+def _encode_children(conditions: tuple[Condition, ...], budget: _ComplexityLimiter, depth: int) -> bytes:
+    return abi.encode(CHILDREN_ABI, [[_encode(child, budget, depth + 1) for child in conditions]])
 
 
 # ── Decoding ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _decode(data: bytes, dependencies: frozenset[int], budget: _Budget, depth: int) -> Condition:
+def _decode(data: bytes, dependencies: frozenset[int], budget: _ComplexityLimiter, depth: int) -> Condition:
     budget.add(depth)
-    number, params = _strictly(ENVELOPE, data)
+    number, params = _decode_strictly(ENVELOPE_ABI, data)
     try:
         kind = TriggerConditionType(number)
     except ValueError as error:
@@ -186,20 +188,20 @@ def _decode(data: bytes, dependencies: frozenset[int], budget: _Budget, depth: i
         case TriggerConditionType.NOT:
             return Not(_decode(params, dependencies, budget, depth + 1))
         case _:
-            leaf = LEAVES[kind].read(*_strictly(LEAVES[kind].params, params))
+            leaf = LEAVES[kind].read(*_decode_strictly(LEAVES[kind].params, params))
             _require_dependency(leaf, dependencies)
             return leaf
 
 
 def _decode_children(
-    params: bytes, dependencies: frozenset[int], budget: _Budget, depth: int
+    params: bytes, dependencies: frozenset[int], budget: _ComplexityLimiter, depth: int
 ) -> tuple[Condition, ...]:
-    (parts,) = _strictly(CHILDREN, params)
+    (parts,) = _decode_strictly(CHILDREN_ABI, params)
     check_child_count(len(parts))
     return tuple(_decode(part, dependencies, budget, depth + 1) for part in parts)
 
 
-def _strictly(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
+def _decode_strictly(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
     try:
         return abi.decode(types, data)
     except ValueError as error:
@@ -232,7 +234,7 @@ def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
     Raises TriggerError if the condition is invalid.
     """
     places = [place for place, leaf in enumerate(leaves_of(condition)) if isinstance(leaf, FilteredEvent)]
-    plain = _mapped(
+    plain = _map_leaves(
         condition,
         lambda leaf: ChainEvent(leaf.emitter, leaf.topics) if isinstance(leaf, FilteredEvent) else leaf,
     )
@@ -249,7 +251,7 @@ def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseI
             return FilteredEvent(leaf.emitter, leaf.topics, place=place)
         return leaf
 
-    return _mapped(decode(encoded, dependencies), filtered)
+    return _map_leaves(decode(encoded, dependencies), filtered)
 
 
 def filtered_event(condition: Condition, place: int) -> FilteredEvent:
@@ -259,14 +261,14 @@ def filtered_event(condition: Condition, place: int) -> FilteredEvent:
     return leaf
 
 
-def _mapped(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:
+def _map_leaves(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:
     """Return a copy of the condition with `change` applied to each leaf, from left to right."""
     match condition:
         case AllOf(conditions):
-            return AllOf(tuple(_mapped(child, change) for child in conditions))
+            return AllOf(tuple(_map_leaves(child, change) for child in conditions))
         case AnyOf(conditions):
-            return AnyOf(tuple(_mapped(child, change) for child in conditions))
+            return AnyOf(tuple(_map_leaves(child, change) for child in conditions))
         case Not(child):
-            return Not(_mapped(child, change))
+            return Not(_map_leaves(child, change))
         case _:
             return change(condition)

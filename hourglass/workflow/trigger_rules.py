@@ -81,71 +81,75 @@ def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> 
         case BlockThreshold(number):
             return facts.block_number >= number
         case ResultCompare():
-            return _compares(condition, facts)
+            return _compare_dependency(condition, facts)
         case DataHash(digest):
             return keccak(data) == digest
         case PriceThreshold(threshold, is_greater):
-            price = _value(data)
+            price = _decode_value(data)
             return price is not None and (price > threshold if is_greater else price < threshold)
         case OracleValue(expected, tolerance):
-            value = _value(data)
+            value = _decode_value(data)
             return value is not None and abs(value - expected) <= tolerance
         case MultiSig():
             return _is_approved(condition, facts, data, recover)
         case ChainEvent():
-            return _has_happened(condition, data)
+            return _log_matches(condition, data)
         case ResultDelivered() | DecidedByCode():
-            return _has_happened(condition.event, data)
+            return _log_matches(condition.event, data)
         case AllOf(conditions):
-            return all(_each(conditions, facts, data, recover))
+            return all(_evaluate_children(conditions, facts, data, recover))
         case AnyOf(conditions):
-            return any(_each(conditions, facts, data, recover))
+            return any(_evaluate_children(conditions, facts, data, recover))
         case Not(child):
             return not holds(child, facts, data, recover)
 
 
-def decided(condition: Condition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool | None:
+def evaluate_from_results(
+    condition: Condition, results: Iterable[tuple[PhaseIndex, bytes | None]]
+) -> bool | None:
     """Evaluate a condition from the dependencies' results alone. Return None if they do not determine it.
 
     This mirrors the contract's `decide`: one false child decides ALL, and one true child decides ANY.
     """
-    return _decided(condition, dict(results))
+    return _evaluate_from_results(condition, dict(results))
 
 
-def _decided(condition: Condition, results: Mapping[PhaseIndex, bytes | None]) -> bool | None:
+def _evaluate_from_results(condition: Condition, results: Mapping[PhaseIndex, bytes | None]) -> bool | None:
     match condition:
         case Always():
             return True
         case ResultCompare(phase_index):
-            return _stands(condition, results.get(phase_index))
+            return _result_satisfies(condition, results.get(phase_index))
         case Not(child):
-            opposite = _decided(child, results)
+            opposite = _evaluate_from_results(child, results)
             return None if opposite is None else not opposite
         case AllOf(conditions):
-            outcomes = {_decided(child, results) for child in conditions}
+            outcomes = {_evaluate_from_results(child, results) for child in conditions}
             return False if False in outcomes else None if None in outcomes else True
         case AnyOf(conditions):
-            outcomes = {_decided(child, results) for child in conditions}
+            outcomes = {_evaluate_from_results(child, results) for child in conditions}
             return True if True in outcomes else None if None in outcomes else False
         case _:
             return None
 
 
-def _each(conditions: tuple[Condition, ...], facts: Facts, data: bytes, recover: Recover) -> list[bool]:
-    (parts,) = _strictly(("bytes[]",), data)
+def _evaluate_children(
+    conditions: tuple[Condition, ...], facts: Facts, data: bytes, recover: Recover
+) -> list[bool]:
+    (parts,) = _decode_strictly(("bytes[]",), data)
     if len(parts) != len(conditions):
         raise TriggerDataError(f"there is data for {len(parts)} conditions, but there are {len(conditions)}")
     return [holds(child, facts, part, recover) for child, part in zip(conditions, parts, strict=True)]
 
 
-def _compares(condition: ResultCompare, facts: Facts) -> bool:
+def _compare_dependency(condition: ResultCompare, facts: Facts) -> bool:
     for dependency, result, present in zip(facts.dependencies, facts.results, facts.present, strict=True):
         if dependency == condition.phase_index:
-            return _stands(condition, result if present else None)
+            return _result_satisfies(condition, result if present else None)
     return False
 
 
-def _stands(condition: ResultCompare, result: bytes | None) -> bool:
+def _result_satisfies(condition: ResultCompare, result: bytes | None) -> bool:
     return (
         result is not None
         and len(result) == WORD_BYTES
@@ -153,18 +157,18 @@ def _stands(condition: ResultCompare, result: bytes | None) -> bool:
     )
 
 
-def _value(data: bytes) -> int | None:
+def _decode_value(data: bytes) -> int | None:
     if not data:
         return None
     value: int
-    (value,) = _strictly(("int256",), data)
+    (value,) = _decode_strictly(("int256",), data)
     return value
 
 
 def _is_approved(condition: MultiSig, facts: Facts, data: bytes, recover: Recover) -> bool:
     if not data:
         return False
-    (signatures,) = _strictly(("bytes[]",), data)
+    (signatures,) = _decode_strictly(("bytes[]",), data)
     if len(signatures) > MAX_SIGNERS or not all(map(is_approval, signatures)):
         raise TriggerDataError(
             f"approvals must be at most {MAX_SIGNERS} signatures of {SIGNATURE_BYTES} bytes or contract approvals"
@@ -178,16 +182,16 @@ def _is_approved(condition: MultiSig, facts: Facts, data: bytes, recover: Recove
     return len(signatures) >= condition.required
 
 
-def _has_happened(condition: ChainEvent, data: bytes) -> bool:
+def _log_matches(condition: ChainEvent, data: bytes) -> bool:
     if not data:
         return False
-    emitter, topics, _ = _strictly(("address", "bytes32[]", "bytes"), data)
+    emitter, topics, _ = _decode_strictly(("address", "bytes32[]", "bytes"), data)
     if len(topics) > MAX_TOPICS:
         raise TriggerDataError(f"a log has at most {MAX_TOPICS} topics, not {len(topics)}")
     return condition.matches(emitter, topics)
 
 
-def _strictly(types: tuple[str, ...], data: bytes) -> tuple[Any, ...]:
+def _decode_strictly(types: tuple[str, ...], data: bytes) -> tuple[Any, ...]:
     try:
         return abi.decode(types, data)
     except ValueError as error:
@@ -222,7 +226,7 @@ def vetoers(condition: Condition) -> frozenset[Address]:
             return frozenset()
 
 
-def reads_data(condition: Condition) -> bool:
+def needs_offchain_data(condition: Condition) -> bool:
     """Return True if the condition needs an off-chain value or approvals."""
     return any(
         isinstance(leaf, PriceThreshold | OracleValue | DataHash | MultiSig) for leaf in leaves_of(condition)
@@ -234,7 +238,7 @@ def compares_value(condition: Condition) -> bool:
     return any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaves_of(condition))
 
 
-def watched_data(
+def build_trigger_data(
     condition: Condition,
     value: bytes | None,
     approvals: Sequence[bytes],
@@ -260,7 +264,7 @@ def watched_data(
             case DataHash():
                 return value or b""
             case MultiSig():
-                usable = approvals if signer_of is None else _of_listed(node, approvals, signer_of)
+                usable = approvals if signer_of is None else _select_approvals(node, approvals, signer_of)
                 return abi.encode(["bytes[]"], [tuple(usable)[:MAX_SIGNERS]]) if usable else b""
             case ChainEvent():
                 return log_of(node) or b""
@@ -272,7 +276,7 @@ def watched_data(
     return data_of(condition)
 
 
-def _of_listed(
+def _select_approvals(
     condition: MultiSig, approvals: Sequence[bytes], signer_of: Callable[[bytes], Address | None]
 ) -> tuple[bytes, ...]:
     """Select all valid ECDSA approvals, plus only as many contract approvals as are still needed, shortest first.

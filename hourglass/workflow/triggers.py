@@ -160,7 +160,7 @@ def data_hash(digest: bytes | str) -> Condition:
     Raises:
         TriggerError: The digest is not 32 bytes.
     """
-    return DataHash(_bytes(digest, "a data hash"))
+    return DataHash(_parse_bytes(digest, "a data hash"))
 
 
 def approved_by(*signers: Address | str, required: int | None = None) -> Condition:
@@ -176,7 +176,7 @@ def approved_by(*signers: Address | str, required: int | None = None) -> Conditi
     Raises:
         TriggerError: A signer is invalid, zero or duplicated, or a count is out of range.
     """
-    listed = tuple(_address(signer, "a signer") for signer in signers)
+    listed = tuple(_parse_address(signer, "a signer") for signer in signers)
     return MultiSig(listed, len(listed) if required is None else required)
 
 
@@ -193,7 +193,7 @@ def result_above(phase: PhaseReference[Any] | int, value: int) -> Condition:
     Raises:
         TriggerError: `phase` is a name, or `value` is not an int256.
     """
-    return _result(phase, Comparison.GREATER, value)
+    return _result_condition(phase, Comparison.GREATER, value)
 
 
 def result_at_least(phase: PhaseReference[Any] | int, value: int) -> Condition:
@@ -209,7 +209,7 @@ def result_at_least(phase: PhaseReference[Any] | int, value: int) -> Condition:
     Raises:
         TriggerError: `phase` is a name, or `value` is not an int256.
     """
-    return _result(phase, Comparison.AT_LEAST, value)
+    return _result_condition(phase, Comparison.AT_LEAST, value)
 
 
 def result_below(phase: PhaseReference[Any] | int, value: int) -> Condition:
@@ -225,7 +225,7 @@ def result_below(phase: PhaseReference[Any] | int, value: int) -> Condition:
     Raises:
         TriggerError: `phase` is a name, or `value` is not an int256.
     """
-    return _result(phase, Comparison.LESS, value)
+    return _result_condition(phase, Comparison.LESS, value)
 
 
 def result_at_most(phase: PhaseReference[Any] | int, value: int) -> Condition:
@@ -241,7 +241,7 @@ def result_at_most(phase: PhaseReference[Any] | int, value: int) -> Condition:
     Raises:
         TriggerError: `phase` is a name, or `value` is not an int256.
     """
-    return _result(phase, Comparison.AT_MOST, value)
+    return _result_condition(phase, Comparison.AT_MOST, value)
 
 
 def result_equals(phase: PhaseReference[Any] | int, value: int) -> Condition:
@@ -257,7 +257,7 @@ def result_equals(phase: PhaseReference[Any] | int, value: int) -> Condition:
     Raises:
         TriggerError: `phase` is a name, or `value` is not an int256.
     """
-    return _result(phase, Comparison.EQUAL, value)
+    return _result_condition(phase, Comparison.EQUAL, value)
 
 
 def result_differs(phase: PhaseReference[Any] | int, value: int) -> Condition:
@@ -273,7 +273,7 @@ def result_differs(phase: PhaseReference[Any] | int, value: int) -> Condition:
     Raises:
         TriggerError: `phase` is a name, or `value` is not an int256.
     """
-    return _result(phase, Comparison.NOT_EQUAL, value)
+    return _result_condition(phase, Comparison.NOT_EQUAL, value)
 
 
 def chain_event(
@@ -309,8 +309,8 @@ def chain_event(
         signature = abi_signatures.event(event)
     except ValueError as error:
         raise TriggerError(f"not an event signature: {error}.") from error
-    contract = _address(emitter, "an event's emitter")
-    topics = (signature.topic, *map(_topic, topic_filters))
+    contract = _parse_address(emitter, "an event's emitter")
+    topics = (signature.topic, *map(_encode_topic_filter, topic_filters))
     if where is None:
         return ChainEvent(contract, topics)
     _check_where(where, signature)
@@ -340,7 +340,7 @@ def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Con
     Raises:
         TriggerError: `phase` is a name, or the chain ID is out of range.
     """
-    return ResultDelivered(_index(phase, "delivered"), None if chain is None else ChainId(chain))
+    return ResultDelivered(_phase_index(phase, "delivered"), None if chain is None else ChainId(chain))
 
 
 def all_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
@@ -355,7 +355,7 @@ def all_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
     Raises:
         TriggerError: An argument is neither a condition nor a `bool` phase, or the count is out of range.
     """
-    return AllOf(tuple(map(condition_of, conditions)))
+    return AllOf(tuple(map(to_condition, conditions)))
 
 
 def any_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
@@ -370,7 +370,7 @@ def any_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
     Raises:
         TriggerError: An argument is neither a condition nor a `bool` phase, or the count is out of range.
     """
-    return AnyOf(tuple(map(condition_of, conditions)))
+    return AnyOf(tuple(map(to_condition, conditions)))
 
 
 def not_(condition: Condition | PhaseReference[bool]) -> Condition:
@@ -385,10 +385,10 @@ def not_(condition: Condition | PhaseReference[bool]) -> Condition:
     Raises:
         TriggerError: The argument is neither a condition nor a `bool` phase.
     """
-    return Not(condition_of(condition))
+    return Not(to_condition(condition))
 
 
-def condition_of(given: Condition | PhaseReference[bool]) -> Condition:
+def to_condition(given: Condition | PhaseReference[bool]) -> Condition:
     """Convert a `bool` phase to the condition that it returned True, and return a condition unchanged.
 
     Raises TriggerError for any other value.
@@ -409,19 +409,21 @@ def condition_of(given: Condition | PhaseReference[bool]) -> Condition:
 # ── Argument conversion ─────────────────────────────────────────────────────────────────────────────────
 
 
-def _result(phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int) -> Condition:
+def _result_condition(
+    phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int
+) -> Condition:
     return ResultCompare(
-        _index(phase, "compared"), comparison, int(value) if isinstance(value, bool) else value
+        _phase_index(phase, "compared"), comparison, int(value) if isinstance(value, bool) else value
     )
 
 
-def _index(phase: PhaseReference[Any] | int | str, usage: str) -> PhaseIndex:
+def _phase_index(phase: PhaseReference[Any] | int | str, usage: str) -> PhaseIndex:
     if isinstance(phase, str):
         raise TriggerError(f"use the phase itself whose result is {usage}, not its name {phase!r}.")
     return PhaseIndex(phase) if isinstance(phase, int) else phase.index
 
 
-def _bytes(value: bytes | str, label: str) -> bytes:
+def _parse_bytes(value: bytes | str, label: str) -> bytes:
     if isinstance(value, str):
         digits = value.removeprefix("0x")
         try:
@@ -436,21 +438,21 @@ def _bytes(value: bytes | str, label: str) -> bytes:
     return bytes(value)
 
 
-def _address(value: bytes | str, label: str) -> Address:
-    raw = _bytes(value, label)
+def _parse_address(value: bytes | str, label: str) -> Address:
+    raw = _parse_bytes(value, label)
     if len(raw) != ADDRESS_BYTES:
         raise TriggerError(f"{label} must be an address of {ADDRESS_BYTES} bytes, not {value!r}.")
     return Address(raw)
 
 
-def _topic(value: TopicFilter) -> bytes:
+def _encode_topic_filter(value: TopicFilter) -> bytes:
     match value:
         case None:
             return ANY_TOPIC
         case int() if -MAX_VALUE - 1 <= value <= UINT256_MAX:
             word = (value % (UINT256_MAX + 1)).to_bytes(WORD_BYTES, "big")
         case bytes() | str():
-            word = _bytes(value, "a topic filter")
+            word = _parse_bytes(value, "a topic filter")
             word = word.rjust(WORD_BYTES, b"\0") if len(word) == ADDRESS_BYTES else word
         case _:
             raise TriggerError(

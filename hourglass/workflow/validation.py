@@ -39,13 +39,13 @@ def validate(definition: WorkflowDefinition) -> None:
             f"the workflow has {len(phases)} phases; it must have 1 to {MAX_PHASES}.", "PhaseCountOutOfRange"
         )
     for index, phase in enumerate(phases):
-        _check_phase(_where(index, phase), phase)
+        _check_phase(_phase_label(index, phase), phase)
     _check_names(phases)
     for index, phase in enumerate(phases):
-        _check_dependencies(_where(index, phase), index, phase, len(phases))
+        _check_dependencies(_phase_label(index, phase), index, phase, len(phases))
     _check_acyclic(definition)
     for index, phase in enumerate(phases):
-        _check_trigger(_where(index, phase), phase)
+        _check_trigger(_phase_label(index, phase), phase)
     if not 0 <= definition.execution_timeout_s <= MAX_EXECUTION_TIMEOUT_S:
         raise DefinitionError(
             f"the workflow's overall timeout is {definition.execution_timeout_s} s; "
@@ -53,11 +53,11 @@ def validate(definition: WorkflowDefinition) -> None:
             "ExecutionTimeoutOutOfRange",
         )
     for index, phase in enumerate(phases):
-        _check_options(_where(index, phase), phase)
+        _check_options(_phase_label(index, phase), phase)
     _check_fallbacks(definition)
 
 
-def _where(index: int, phase: PhaseDefinition) -> str:
+def _phase_label(index: int, phase: PhaseDefinition) -> str:
     return f"phase {phase.name!r} (number {index})"
 
 
@@ -155,7 +155,7 @@ def _check_names(phases: tuple[PhaseDefinition, ...]) -> None:
     for index, phase in enumerate(phases):
         if phase.name in names:
             raise DefinitionError(
-                f"{_where(index, phase)}: another phase has this name.", "DuplicatePhaseName"
+                f"{_phase_label(index, phase)}: another phase has this name.", "DuplicatePhaseName"
             )
         names.add(phase.name)
 
@@ -178,13 +178,13 @@ def _check_dependencies(where: str, index: int, phase: PhaseDefinition, phases: 
 
 
 def _check_acyclic(definition: WorkflowDefinition) -> None:
-    stuck = _never_done(definition, lambda phase: phase.dependencies)
+    stuck = _phases_blocked_by_cycle(definition, lambda phase: phase.dependencies)
     if stuck:
         names = ", ".join(repr(definition.phases[index].name) for index in stuck)
         raise DefinitionError(f"phases {names} wait for each other in a cycle.", "DependencyCycle")
 
 
-def _never_done(
+def _phases_blocked_by_cycle(
     definition: WorkflowDefinition, needs: Callable[[PhaseDefinition], tuple[int, ...]]
 ) -> tuple[int, ...]:
     """Run Kahn's algorithm and return the phases that remain, which are in a cycle or depend on one."""
@@ -223,7 +223,7 @@ def _check_fallbacks(definition: WorkflowDefinition) -> None:
     primary_of: dict[int, int] = {}
     for index, phase in enumerate(phases):
         fallback, has_fallback = phase.options.fallback_phase, phase.fallback is not None
-        where = _where(index, phase)
+        where = _phase_label(index, phase)
         if (fallback and not has_fallback) or (
             has_fallback and (fallback == index or not 0 <= fallback < len(phases))
         ):
@@ -248,10 +248,12 @@ def _check_fallbacks(definition: WorkflowDefinition) -> None:
         for dependency in phase.dependencies:
             if dependency in primary_of:
                 raise DefinitionError(
-                    f"{_where(index, phase)}: it depends on {phases[dependency].name!r}, a fallback. "
+                    f"{_phase_label(index, phase)}: it depends on {phases[dependency].name!r}, a fallback. "
                     f"Depend on {phases[primary_of[dependency]].name!r} instead, which has the "
                     "fallback's result.",
                     "FallbackIsDependency",
                 )
-    if _never_done(definition, lambda phase: () if phase.fallback is None else (phase.fallback,)):
+    if _phases_blocked_by_cycle(
+        definition, lambda phase: () if phase.fallback is None else (phase.fallback,)
+    ):
         raise DefinitionError("the fallbacks form a cycle.", "FallbackCycle")

@@ -100,21 +100,21 @@ def _text_to_bytes(value: str) -> bytes:
         ) from error
 
 
-def _word(data: bytes) -> bytes:
+def _require_word(data: bytes) -> bytes:
     if len(data) != WORD_BYTES:
         raise ValueError(f"expected one 32-byte word, got {len(data)} bytes")
     return data
 
 
 def _bool_from_bytes(data: bytes) -> bool:
-    number = int.from_bytes(_word(data), "big")
+    number = int.from_bytes(_require_word(data), "big")
     if number > 1:
         raise ValueError("a boolean's word is 0 or 1")
     return number == 1
 
 
 INT: ValueType[int] = ValueType(
-    int, "int256", _int_to_bytes, lambda data: int.from_bytes(_word(data), "big", signed=True)
+    int, "int256", _int_to_bytes, lambda data: int.from_bytes(_require_word(data), "big", signed=True)
 )
 BOOL: ValueType[bool] = ValueType(
     bool, "bool", lambda value: int(value).to_bytes(WORD_BYTES, "big"), _bool_from_bytes
@@ -180,7 +180,7 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
     raise DefinitionError(f"{where} must declare what it returns, one of: {names}.")
 
 
-def encoded(value: object) -> bytes:
+def encode_by_runtime_type(value: object) -> bytes:
     """Encode a value with the codec for its runtime type. An empty list encodes the same for every item type.
 
     Raises ValueError for an unsupported type, and HandlerError for an invalid value.

@@ -16,9 +16,9 @@ from hourglass.workflow.reducers import (
     Reducer,
     Tolerance,
     Weighed,
-    any_stake_can,
     built_in,
     with_stake,
+    zero_tolerance,
 )
 from hourglass.workflow.value_codecs import in_int256
 
@@ -95,7 +95,7 @@ def tally_votes(observations: Sequence[Weighed[str]]) -> VoteTally:
 def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
     """Return a vote's tolerance in the worst case, in which honest operators abstain and only the quorum votes."""
     if quorum_bps == 0:
-        return any_stake_can("decide the vote if the honest operators in the proposal abstain")
+        return zero_tolerance("decide the vote if the honest operators in the proposal abstain")
     return Tolerance(Fraction(quorum_bps, ALL_BPS) * Fraction(majority_bps, ALL_BPS))
 
 
@@ -168,7 +168,7 @@ def vote_counts(*, choices: int) -> Reducer[list[int]]:
             raise ValueError("a count is outside int256")
         return counts
 
-    tolerance = any_stake_can("add its own weight, and no more, to any count")
+    tolerance = zero_tolerance("add its own weight, and no more, to any count")
     return Reducer(f"vote_counts({choices})", count, tolerance=tolerance)
 
 

@@ -17,7 +17,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import ONE_PHASE, SET, STRANGER
+from hourglass.testing.chain_under_test import ONE_PHASE, SET, THIRD_PARTY
 from hourglass.testing.deployment import Deployment, OperatorRegistration, deploy_local
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import (
@@ -58,27 +58,27 @@ class Network:
     chain: EvmChain
     sender: TransactionSender
     keys: dict[Address, SecretKey]
-    deployed: Deployment
+    deployed_address: Deployment
 
     async def send(self, call: Call) -> Receipt:
         """As an aggregator or a command does it."""
         return await self.sender.send(call)
 
-    async def registered(self) -> WorkflowId:
+    async def register_workflow(self) -> WorkflowId:
         """A workflow of one phase."""
         (logged,) = (await self.send(RegisterWorkflow(ONE_PHASE))).events
         assert isinstance(logged.event, WorkflowRegistered)
         return logged.event.workflow_id
 
-    async def started(self) -> ExecutionId:
+    async def register_and_execute(self) -> ExecutionId:
         """An execution of one phase."""
-        event = (await self.send(ExecuteWorkflow(await self.registered(), b""))).events[0].event
+        event = (await self.send(ExecuteWorkflow(await self.register_workflow(), b""))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
         return event.execution_id
 
     async def submission(self, result: bytes, absent: int) -> SubmitPhaseResult:
         """A valid certificate for a new execution, without the last operators."""
-        execution = await self.started()
+        execution = await self.register_and_execute()
         view = await self.chain.phase(execution, ONLY)
         assert view is not None
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
@@ -110,7 +110,7 @@ async def opened(others: int, weight: int = 1) -> AsyncIterator[Network]:
         for number, (who, key) in enumerate(keys.items())
     ]
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, people, [STRANGER.address])
+        deployed = await deploy_local(anvil, people, [THIRD_PARTY.address])
         config = ChainConfig(
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )

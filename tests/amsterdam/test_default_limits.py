@@ -14,8 +14,8 @@ import pytest
 from e2e import test_templates
 from integration.cli import test_change_account
 
-from aggregator.leader_rotation import Turns
-from aggregator.streams import Streamed
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.streams import ProvenStreamValue
 from hourglass import Consumer, moved_by
 from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
 from hourglass.certificate.report_expiry import next_expiry
@@ -23,7 +23,7 @@ from hourglass.certificate.slots import report_slot
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.transactions.batches import MOST_CALLS
+from hourglass.chain.transactions.batches import MAX_BATCH_CALLS
 from hourglass.chain.transactions.measured_gas import certificate_allowance
 from hourglass.cli.consumer.deploying import STARTER_GAS
 from hourglass.common.keccak import keccak
@@ -38,12 +38,12 @@ from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
     SET,
-    STRANGER,
+    THIRD_PARTY,
     chain_with_contracts,
     registrations,
 )
 from hourglass.testing.deployment import deploy_local
-from hourglass.workflow.definition import USUAL_CONSUMER_GAS
+from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.streams import StreamValue
 
@@ -83,7 +83,13 @@ async def test_aggregator_updates_a_stream_feed(
             chain.chain_id, chain.state_machine, me, "ticker", FIRST, b"", table.operator_set
         )
         stream = chain.chain_id, str(chain.state_machine), str(me), keccak(b"ticker"), FIRST, keccak(b"")
-        quorum = (str(opened.deployed.avs), SET), str(opened.deployed.operator_table), False, THRESHOLD, 3_600
+        quorum = (
+            (str(opened.deployed_address.avs), SET),
+            str(opened.deployed_address.operator_table),
+            False,
+            THRESHOLD,
+            3_600,
+        )
         terms = (*stream, *quorum), 1, 600, 2, bytes(32), "ETH / USD", (1, 86_400)
         feed, gas = await deploy(opened, "StreamFeedWithLimits", *terms), []
 
@@ -96,7 +102,7 @@ async def test_aggregator_updates_a_stream_feed(
             return receipt
 
         work = StreamFeedWork(
-            turns=Turns(me, listed=(me,)),
+            turns=LeaderRotation(me, allowlist=(me,)),
             chain=chain,
             consumer_of=consumer_of,
             send=send,
@@ -112,13 +118,15 @@ async def test_aggregator_updates_a_stream_feed(
             certificate = opened.certify(table, proof.message_hash(source), missing)
             proof = replace(proof, certificate=certificate.encode())
             allowance = certificate_allowance(certificate, operators)
-            work.certified(key, Streamed(proof.execution(source), "price", proof, me, 1, RULE, allowance))
+            work.on_value_certified(
+                key, ProvenStreamValue(proof.execution(source), "price", proof, me, 1, RULE, allowance)
+            )
             await work.do(work.feeds[key])
             assert await chain.view(load_contract("StreamFeed"), feed, "latestAnswer") == (price,)
     sys.stdout.write(
         f"\n{fork}, {operators} operators: first update, all sign, {absent} absent, again: {gas}\n"
     )
-    assert (max(gas) > USUAL_CONSUMER_GAS) == (fork == "amsterdam")
+    assert (max(gas) > DEFAULT_CONSUMER_GAS) == (fork == "amsterdam")
 
 
 @pytest.mark.parametrize(("fork", "operators", "absent"), SIZES)
@@ -128,7 +136,7 @@ async def test_report_reaches_a_price_feed(
     """One chain stands for both. Its verifier learns of the absent operators only from the reports."""
     on_fork(fork)
     async with equal_stakes(network, operators) as opened:
-        chain, deployed, me = opened.chain, opened.deployed, opened.sender.account.address
+        chain, deployed, me = opened.chain, opened.deployed_address, opened.sender.account.address
         reports = await deploy(opened, "Reports", str(chain.state_machine), str(deployed.deliveries))
         trusted = chain.chain_id, str(reports), str(deployed.operator_table), False, (str(deployed.avs), SET)
         remote = EvmRemoteDeliveries(chain, await deploy(opened, "RemoteDeliveries", *trusted, THRESHOLD))
@@ -139,7 +147,9 @@ async def test_report_reaches_a_price_feed(
             execution = await chain.execution(submission.execution_id)
             consumer = Consumer(feed, chain_id=chain.chain_id, confirmations=0)
             await opened.send(
-                EvmReports(chain, reports).naming(execution.workflow_id, FIRST, chain.chain_id, consumer)
+                EvmReports(chain, reports).build_set_consumer_call(
+                    execution.workflow_id, FIRST, chain.chain_id, consumer
+                )
             )
             await opened.send(submission)
             report = await report_of(opened, reports, submission.execution_id, number=len(gas) + 2)
@@ -158,12 +168,12 @@ async def report_of(opened: Any, reports: Address, execution: bytes, number: int
     answer = await chain.call_latest(
         reports, contract.call("reportOf", chain.chain_id, execution, FIRST, number, PRICE)
     )
-    (report,) = contract.answer("reportOf", answer)
+    (report,) = contract.decode_result("reportOf", answer)
     return answer + next_expiry(report, (await chain.head()).timestamp).to_bytes(32, "big")
 
 
 def report_hash(opened: Any, reports: Address, table: Any, report: bytes) -> bytes:
-    (fields,) = load_contract("Reports").answer("reportOf", report)
+    (fields,) = load_contract("Reports").decode_result("reportOf", report)
     operator_set: OperatorSetId = table.operator_set
     which = expiring_report_id(report_id(operator_set, fields), int.from_bytes(report[-32:], "big"))
     slot = report_slot(opened.chain.chain_id, reports, which, table.reference_timestamp).in_round(0)
@@ -171,7 +181,8 @@ def report_hash(opened: Any, reports: Address, table: Any, report: bytes) -> byt
 
 
 @pytest.mark.parametrize(
-    ("operators", "absent", "results"), [(5, 1, MOST_CALLS), (10, 3, MOST_CALLS), (31, 10, 8), (61, 20, 5)]
+    ("operators", "absent", "results"),
+    [(5, 1, MAX_BATCH_CALLS), (10, 3, MAX_BATCH_CALLS), (31, 10, 8), (61, 20, 5)],
 )
 async def test_results_share_one_transaction(
     on_fork: Fork, network: Any, operators: int, absent: int, results: int
@@ -190,7 +201,7 @@ async def test_results_that_exceed_one_batch_are_all_mined(
 ) -> None:
     on_fork("amsterdam")
     async with equal_stakes(network, operators) as opened:
-        calls = [await opened.submission(b"\x07" * 32, absent) for _ in range(MOST_CALLS)]
+        calls = [await opened.submission(b"\x07" * 32, absent) for _ in range(MAX_BATCH_CALLS)]
         receipts = await asyncio.gather(*map(opened.send, calls))
     assert all(receipt.succeeded for receipt in receipts)
 
@@ -202,7 +213,7 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
     measure = bench_deliveries.DeliveryMeter._measure
 
     async def with_its_limit(meter: Any, name: str, *rest: Any) -> None:
-        limit = STARTER_GAS if name == "WorkflowStarter" else USUAL_CONSUMER_GAS
+        limit = STARTER_GAS if name == "WorkflowStarter" else DEFAULT_CONSUMER_GAS
         monkeypatch.setattr(bench_deliveries, "CONSUMER_GAS", limit)
         await measure(meter, name, *rest)
 
@@ -222,7 +233,7 @@ async def test_change_account_moves_ether_to_an_account_that_does_not_exist_yet(
 ) -> None:
     on_fork("amsterdam")
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address])
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         async with chain_with_contracts(anvil, deployed) as world:
             await test_change_account.test_the_new_account_is_listed_first_and_gets_all_once_the_former_one_has_stopped(
                 world, tmp_path, capsys

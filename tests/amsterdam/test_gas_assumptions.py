@@ -15,7 +15,7 @@ from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
     ChainUnderTest,
@@ -41,7 +41,7 @@ GOES_ON = WorkflowDefinition(
 async def opened(on_fork: Callable[[str], None]) -> AsyncIterator[tuple[Anvil, ChainUnderTest, Deployment]]:
     on_fork("amsterdam")
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address], with_fees=True)
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
         async with chain_with_contracts(anvil, deployed) as world:
             yield anvil, world, deployed
 
@@ -49,8 +49,8 @@ async def opened(on_fork: Callable[[str], None]) -> AsyncIterator[tuple[Anvil, C
 async def mined(world: ChainUnderTest, call: Call, gas: int) -> Receipt:
     """With exactly this gas limit, whatever the call needs."""
     chain = evm(world)
-    nonce = await chain.next_nonce(STRANGER.address)
-    tx_hash = await chain.send(call, TransactionPlan(nonce, gas, 2 * GWEI, GWEI), STRANGER)
+    nonce = await chain.next_nonce(THIRD_PARTY.address)
+    tx_hash = await chain.send(call, TransactionPlan(nonce, gas, 2 * GWEI, GWEI), THIRD_PARTY)
     receipt = await chain.receipt(tx_hash)
     assert receipt is not None
     return receipt
@@ -95,11 +95,11 @@ async def test_at_every_gas_limit_a_call_does_all_of_its_work_or_none(
 ) -> None:
     """A later phase is started on what a verifier says, which might run out of gas alone."""
     anvil, world, _ = opened
-    execution = await world.started(GOES_ON)
+    execution = await world.register_and_execute(GOES_ON)
     submission = await world.submission(execution, FIRST, RESULT)
     found, least = await outcomes(anvil, world, submission)
     assert found == {("PhaseCompleted", "PhaseStarted")}
-    estimate = await evm(world).estimate_gas(submission, STRANGER.address)
+    estimate = await evm(world).estimate_gas(submission, THIRD_PARTY.address)
     assert least < estimate * 5 // 4, "what the sender offers is enough for all of it"
 
     await world.advance(TIMEOUT_S + 1)
@@ -121,9 +121,9 @@ async def test_a_submitter_is_paid_what_it_spent_and_never_more(
         receipt = await world.send(ExecuteWorkflow(workflow, b"", 2 * PRICES.phase_fee))
         started = receipt.events[0].event
         assert isinstance(started, WorkflowExecutionStarted)
-        before = await vault.credit(None, STRANGER.address)
+        before = await vault.credit(None, THIRD_PARTY.address)
         receipt = await mined(world, await world.submission(started.execution_id, FIRST, RESULT), gas)
-        credit = await vault.credit(None, STRANGER.address) - before
+        credit = await vault.credit(None, THIRD_PARTY.address) - before
         paid.append(credit / (receipt.gas_used * receipt.effective_gas_price_wei))
     first, usual, above = paid
     assert 0.6 < first < usual, "its first credit takes a slot, which nobody pays back"

@@ -39,7 +39,7 @@ WIDE = WorkflowDefinition(
 async def deployed(anvil: Anvil) -> tuple[Address, Address]:
     """A state machine, and the verifier of its operator sets."""
     admin = anvil.accounts[0]
-    script = await DeploymentScript.by(anvil, admin)
+    script = await DeploymentScript.for_account(anvil, admin)
     other, conditions = script.deploy("OperatorTable", str(admin.address)), script.deploy("TriggerConditions")
     implementation = script.deploy(
         "WorkflowStateMachine", str(script.deploy("WorkflowRegistry")), str(conditions)

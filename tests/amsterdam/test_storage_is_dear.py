@@ -19,7 +19,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import STRANGER, phase, registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, phase, registrations
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
@@ -38,7 +38,7 @@ async def test_the_contracts_come_up_on_either_fork(
     on_fork(fork)
     async with Anvil.start() as anvil:
         prices = await read_storage_prices(anvil.rpc)
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address], with_fees=True)
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
         assert await anvil.request("eth_getCode", str(deployed.state_machine), "latest") != "0x"
     assert (prices.slot, prices.code_byte) == ((110_020, 1_530) if is_dear else (22_100, 200))
 

@@ -9,7 +9,7 @@ from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 from vectors import load
 
-from hourglass.chain.other_errors import other_error
+from hourglass.chain.other_errors import decode_external_error
 
 CONTRACTS: dict[str, dict[str, dict[str, str]]] = load("abi_identifiers")["contracts"]
 LENGTHS = {"functions": 4, "events": 32, "errors": 4}
@@ -75,7 +75,7 @@ def test_nothing_has_two_identifiers(name: str) -> None:
 @pytest.mark.parametrize("name", CONTRACTS)
 def test_their_errors_are_shown_by_name(name: str) -> None:
     for signature, identifier in CONTRACTS[name]["errors"].items():
-        assert other_error(bytes.fromhex(identifier[2:]))[0] == _name(signature)
+        assert decode_external_error(bytes.fromhex(identifier[2:]))[0] == _name(signature)
 
 
 def _name(signature: str) -> str:

@@ -91,7 +91,7 @@ class Network:
 
     async def ask(self, set_id: int, function: str, *arguments: Any) -> tuple[Any, ...]:
         """A call's decoded answer."""
-        return TABLE.answer(function, await self.call(set_id, TABLE.call(function, *arguments)))
+        return TABLE.decode_result(function, await self.call(set_id, TABLE.call(function, *arguments)))
 
 
 def _members(set_id: int) -> list[tuple[int, list[int]]]:
@@ -192,12 +192,14 @@ async def test_each_certificate_is_accepted_or_refused_as_by_eigenlayers_verifie
         assert "0x" + refused.value.data.hex() in expected["revert"]
         assert len(refused.value.data) == 4
         return
-    (weights,) = TABLE.answer("verifyCertificate", await network.call(set_id, call))
+    (weights,) = TABLE.decode_result("verifyCertificate", await network.call(set_id, call))
     assert [str(weight) for weight in weights] == expected["signed_weights"]
     for bps, reached in expected["proportion_ok_by_bps"].items():
         thresholds = [int(bps)] * len(weights)
         call = _certificate_call("verifyCertificateProportion", case, ("uint16[]", thresholds))
-        assert TABLE.answer("verifyCertificateProportion", await network.call(set_id, call)) == (reached,)
+        assert TABLE.decode_result("verifyCertificateProportion", await network.call(set_id, call)) == (
+            reached,
+        )
 
 
 async def test_the_stale_certificate_was_good_until_its_last_second(network: Network) -> None:
@@ -209,7 +211,7 @@ async def test_the_stale_certificate_was_good_until_its_last_second(network: Net
         "gas": hex(CALL_GAS),
     }
     answer = await network.anvil.rpc.request("eth_call", call, "latest", {}, {"time": hex(last)})
-    assert TABLE.answer("verifyCertificate", bytes.fromhex(answer[2:])) == ((2,),)
+    assert TABLE.decode_result("verifyCertificate", bytes.fromhex(answer[2:])) == ((2,),)
 
 
 async def test_published_tables_have_the_vectors_roots_keys_and_totals(network: Network) -> None:

@@ -73,7 +73,7 @@ class Verifier:
 
     async def ask(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         """A call's decoded answer."""
-        return TABLE.answer(function, await self.call(TABLE.call(function, *arguments)))
+        return TABLE.decode_result(function, await self.call(TABLE.call(function, *arguments)))
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -125,7 +125,7 @@ async def test_each_certificate_is_accepted_or_refused_as_by_eigenlayers_verifie
             await verifier.call(call)
         assert f"output: 0x{refused.value.data.hex()} " in expected["revert"]
         return
-    weights, signers = TABLE.answer("verifyCertificate", await verifier.call(call))
+    weights, signers = TABLE.decode_result("verifyCertificate", await verifier.call(call))
     assert [str(weight) for weight in weights] == expected["signed_weights"]
     assert signers == _addresses(expected["signers"])
 
@@ -134,17 +134,19 @@ async def test_two_of_three_reach_seventy_of_a_hundred_and_no_more(verifier: Ver
     case = next(case for case in CASES if case["name"] == "two of three")
     for bps, reached in ((7_000, True), (7_001, True), (7_099, True), (7_100, False)):
         call = _call("verifyCertificateProportion", case, [bps])
-        answer = TABLE.answer("verifyCertificateProportion", await verifier.call(call))
+        answer = TABLE.decode_result("verifyCertificateProportion", await verifier.call(call))
         assert answer == (reached, _addresses(case["expected"]["signers"])), "floor(total · bps / 10,000)"
     for amount, reached in ((70, True), (71, False)):
         call = _call("verifyCertificateNominal", case, [amount])
-        answer = TABLE.answer("verifyCertificateNominal", await verifier.call(call))
+        answer = TABLE.decode_result("verifyCertificateNominal", await verifier.call(call))
         assert answer == (reached, _addresses(case["expected"]["signers"]))
 
 
 async def test_a_certificate_is_good_until_the_tables_last_second(verifier: Verifier) -> None:
     call = _call("verifyCertificate", CASES[0])
-    weights, _ = TABLE.answer("verifyCertificate", await verifier.call(call, TIMESTAMP + MAX_STALENESS_S))
+    weights, _ = TABLE.decode_result(
+        "verifyCertificate", await verifier.call(call, TIMESTAMP + MAX_STALENESS_S)
+    )
     assert weights == (100,)
     with pytest.raises(RpcRefusedError) as refused:
         await verifier.call(call, TIMESTAMP + MAX_STALENESS_S + 1)

@@ -33,7 +33,7 @@ SET = OperatorSetId(Address.parse(PARAMS["avs"]), PARAMS["operatorSetId"])
 OF_SET = (PARAMS["avs"], PARAMS["operatorSetId"])
 TIMESTAMP = ReferenceTimestamp(1_759_996_400)
 SETS_SLOT = 6
-"""Where OperatorRegistry keeps `_sets`."""
+"""Where OperatorRegistry keeps `_observed_sets`."""
 SLA_S = 3_600
 GAS = 5_000_000
 STAKE_PROPORTION_THRESHOLD = 1
@@ -65,7 +65,7 @@ class Mailbox:
         """A view's or a simulation's answer. Raises RpcRefusedError."""
         data = "0x" + MAILBOX.call(function, *arguments).hex()
         call = {"from": str(self.anvil.accounts[0].address), "to": FLOW["mailbox"], "data": data}
-        return MAILBOX.answer(function, raw(await self.anvil.rpc.request("eth_call", call, "latest")))
+        return MAILBOX.decode_result(function, raw(await self.anvil.rpc.request("eth_call", call, "latest")))
 
     async def send(self, function: str, *arguments: Any) -> None:
         """By the set's owner, and mined."""

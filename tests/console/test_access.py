@@ -13,8 +13,8 @@ from console.scene import Scene, served
 from aggregator.config import ConsoleConfig
 from aggregator.console.access import ConsoleAccess
 from aggregator.sources.phases import PhaseSource
-from hourglass.chain.block_time import REWIND
-from hourglass.monitoring.status_client import ask_phases
+from hourglass.chain.block_time import MAX_REWIND_SPAN
+from hourglass.monitoring.status_client import fetch_phases
 from hourglass.testing.fakes.chain.ledger import BLOCK_TIME_S
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -92,8 +92,8 @@ async def test_programs_show_the_token_in_a_header(guarded: str, visitor: Client
 
 async def test_commands_show_the_token_of_the_network_s_file(guarded: str) -> None:
     execution = ExecutionId(b"\x00" * 32)
-    assert await asyncio.to_thread(ask_phases, guarded, execution, TOKEN) == []
-    assert await asyncio.to_thread(ask_phases, guarded, execution, "") is None
+    assert await asyncio.to_thread(fetch_phases, guarded, execution, TOKEN) == []
+    assert await asyncio.to_thread(fetch_phases, guarded, execution, "") is None
 
 
 async def test_people_show_it_once(
@@ -154,9 +154,9 @@ async def test_an_execution_of_long_ago_is_not_said_never_to_have_been(
 ) -> None:
     source = shown.network.aggregator_nodes[0].phases.source
     assert isinstance(source, PhaseSource)
-    source.history.most_ended = 0
+    source.history.max_ended = 0
     old = await shown.completed(b"ETH/USD")
-    for _ in range(REWIND.blocks(BLOCK_TIME_S) + 1):
+    for _ in range(MAX_REWIND_SPAN.blocks(BLOCK_TIME_S) + 1):
         shown.network.ledger.mine()
     await shown.completed(b"BTC/USD")
     async with visitor.get(shown.page_of(old)) as answer:

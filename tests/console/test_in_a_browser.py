@@ -13,7 +13,7 @@ from playwright.async_api import Browser, Page, Route, expect
 from aggregator.config import ConsoleConfig
 from hourglass import TaskContext, Workflow
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.rules import refusal
+from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.network import memory_network
 from hourglass.workflow.execution import PhaseStatus
 
@@ -112,7 +112,7 @@ async def test_a_page_follows_over_a_slow_line_while_there_is_always_something_n
 
     async def something_new() -> None:
         while True:
-            changes.tell()
+            changes.notify()
             await asyncio.sleep(0.1)
 
     await page.route(shown.url, slowly)
@@ -137,7 +137,7 @@ async def test_a_page_that_takes_the_aggregator_long_is_asked_for_more_seldom(
 
     await page.route(shown.url + "operators", slowly)
     for _ in range(80):
-        shown.network.aggregator_nodes[0].edges.changes.tell()
+        shown.network.aggregator_nodes[0].edges.changes.notify()
         await asyncio.sleep(0.1)
     assert 2 <= asked <= 6, "of some 14 times that there was something new"
     await page.unroute_all(behavior="wait")
@@ -149,10 +149,10 @@ async def test_a_page_is_live_again_after_one_look_that_failed(shown: Scene, bro
     pulse = page.locator(".pulse")
     await expect(pulse).to_have_text("Live")
     await page.route(shown.url, lambda route: route.abort())
-    shown.network.aggregator_nodes[0].edges.changes.tell()
+    shown.network.aggregator_nodes[0].edges.changes.notify()
     await expect(pulse).to_have_text("Not live")
     await page.unroute(shown.url)
-    shown.network.aggregator_nodes[0].edges.changes.tell()
+    shown.network.aggregator_nodes[0].edges.changes.notify()
     await expect(pulse).to_have_text("Live")
     await page.close()
 
@@ -169,7 +169,7 @@ async def test_an_open_page_asks_for_the_token_when_its_time_is_over(
         await page.keyboard.press("Enter")
         await expect(page.locator(".pulse")).to_have_text("Live")
         await page.context.clear_cookies()
-        shown.network.aggregator_nodes[0].edges.changes.tell()
+        shown.network.aggregator_nodes[0].edges.changes.notify()
         await expect(page.get_by_label("Token")).to_be_visible()
         assert page.url.endswith("/console/operators")
         await page.close()
@@ -187,7 +187,7 @@ async def test_a_failed_execution_says_whose_answers_were_missing(shown: Scene, 
 
 async def test_a_command_that_a_page_names_can_be_copied(shown: Scene, visit: Open) -> None:
     execution = await shown.failed()
-    remembered = shown.network.aggregator_nodes[0].phases.remembered
+    remembered = shown.network.aggregator_nodes[0].phases.closed_sessions
     async with asyncio.timeout(10 * PATIENCE):
         while len(remembered) < 2:
             await asyncio.sleep(0.01)
@@ -206,7 +206,7 @@ async def test_a_phase_that_could_not_start_says_why_and_sends_nobody_to_look_fo
         await asyncio.sleep(0.01)
 
     def stale(*_: object) -> None:
-        raise refusal("TableStale", 2, 1)
+        raise revert_error("TableStale", 2, 1)
 
     monkeypatch.setattr("hourglass.testing.fakes.chain.transitions.require_fresh", stale)
     shown.gate.set()
@@ -232,7 +232,7 @@ async def test_results_that_compete_stand_side_by_side(shown: Scene, visit: Open
 async def test_operators_are_told_by_what_they_did(shown: Scene, visit: Open) -> None:
     for _ in range(2):
         await shown.completed(b"ETH/USD")
-    shown.network.aggregator_nodes[0].accusations.keep(equivocation())
+    shown.network.aggregator_nodes[0].accusations.add(equivocation())
     page = await visit(shown.url + "operators")
     worst = page.locator(".operators tbody tr").first
     await expect(worst).to_contain_text("operator-5")

@@ -13,7 +13,7 @@ from effort import PATIENCE
 from playwright.async_api import expect
 
 from aggregator.console import routes
-from aggregator.console.rendering import pieces
+from aggregator.console.rendering import render_chunks
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -60,9 +60,9 @@ async def test_however_many_want_a_page_the_node_s_own_work_has_its_turn_after_e
 
     def made(*values: Any, **named: Any) -> Iterator[str]:
         made_in.append(turn)
-        return pieces(*values, **named)
+        return render_chunks(*values, **named)
 
-    monkeypatch.setattr("aggregator.console.pages.pieces", made)
+    monkeypatch.setattr("aggregator.console.pages.render_chunks", made)
     async with ClientSession() as session:
         wanted = asyncio.gather(*(session.get(shown.url + "operators") for _ in range(50)))
         while not wanted.done():

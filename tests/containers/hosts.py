@@ -19,7 +19,12 @@ from testcontainers.core.network import Network
 
 from hourglass.bus.topology import MONITOR_PORT, Server
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.testing.remote_network import WrittenNetwork, WrittenPlan, give_to, write_network
+from hourglass.testing.remote_network import (
+    RemoteNetwork,
+    RemoteNetworkPlan,
+    chown_recursively,
+    write_network,
+)
 
 HERE = Path(__file__).parent
 EXAMPLES, WORKFLOWS = HERE.parents[1] / "examples", HERE / "workflows"
@@ -51,7 +56,7 @@ class Hosts:
     folder: Path
     network: Network
     containers: dict[str, DockerContainer] = field(default_factory=dict)
-    written: WrittenNetwork | None = None
+    raw_value: RemoteNetwork | None = None
 
     @classmethod
     @contextmanager
@@ -86,7 +91,7 @@ class Hosts:
         self._run("chain", "hourglass-local", anvil, ports=(CHAIN_PORT,))
         feed = ("python3", "-m", "hourglass.testing.price_feed", str(FEED_PORT))
         self._run("feed", "hourglass-local", feed)
-        plan = WrittenPlan(
+        plan = RemoteNetworkPlan(
             stakes=STAKES,
             aggregators=len(AGGREGATORS),
             workflows=SERVED,
@@ -96,12 +101,12 @@ class Hosts:
             environment={"PRICE_FEED_URL": f"http://feed:{FEED_PORT}/{{name}}"},
             leaves={Server((SITE,), name=SITE): AT_THE_SITE},
         )
-        self.written = asyncio.run(self._write(plan))
+        self.raw_value = asyncio.run(self._write(plan))
         if os.geteuid() == 0:
-            give_to(self.folder, NODE_USER)
+            chown_recursively(self.folder, NODE_USER)
 
-    async def _write(self, plan: WrittenPlan) -> WrittenNetwork:
-        async with DevelopmentChain.at(self.url("chain", CHAIN_PORT)) as chain:
+    async def _write(self, plan: RemoteNetworkPlan) -> RemoteNetwork:
+        async with DevelopmentChain.connect(self.url("chain", CHAIN_PORT)) as chain:
             return await write_network(plan, chain, self.folder)
 
     def _start_console(self) -> None:
@@ -193,9 +198,9 @@ class Hosts:
         """Wait for what every release says. Raises TimeoutError with the last words of one that does not."""
         until = time.monotonic() + READY_S
         for name in names:
-            while "\nready" not in f"\n{self._said(name)}":
+            while "\nready" not in f"\n{self._labels_and_annotations(name)}":
                 if time.monotonic() > until:
-                    raise TimeoutError(f"{name} does not come up:\n{self._said(name)}")
+                    raise TimeoutError(f"{name} does not come up:\n{self._labels_and_annotations(name)}")
                 time.sleep(0.5)
 
     def wait_until_healthy(self, server: str) -> None:
@@ -204,7 +209,7 @@ class Hosts:
         probe = ("python3", "-IS", "/opt/hourglass/probe.py", f"http://127.0.0.1:{MONITOR_PORT}/healthz")
         while self.run_in(server, *probe)[0]:
             if time.monotonic() > until:
-                raise TimeoutError(f"{server} is not healthy:\n{self._said(server)}")
+                raise TimeoutError(f"{server} is not healthy:\n{self._labels_and_annotations(server)}")
             time.sleep(0.2)
 
     def complaint(self, name: str) -> str | None:
@@ -242,9 +247,9 @@ class Hosts:
 
     def logs(self) -> dict[str, str]:
         """What every node has said lately."""
-        return {name: self._said(name) for name in self.containers}
+        return {name: self._labels_and_annotations(name) for name in self.containers}
 
-    def _said(self, name: str) -> str:
+    def _labels_and_annotations(self, name: str) -> str:
         said: bytes = self.host(name).logs(tail=40)
         return said.decode("utf-8", "replace")
 

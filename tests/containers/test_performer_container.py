@@ -15,7 +15,7 @@ from performer_work import phase, task
 from agent.performers.config import ContainerConfig, PerformerConfig
 from agent.performers.container import OWNER_LABEL, open_engine
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.restarts import launcher_of, supervised
+from agent.performers.restarts import open_launcher, supervised
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -47,7 +47,7 @@ async def running(image: str, operator: Address = OPERATOR, **settings: Any) -> 
     )
     async with (
         GrpcPerformer.open(config) as performer,
-        launcher_of(config, operator) as launch,
+        open_launcher(config, operator) as launch,
         supervised(launch, performer, config),
     ):
         yield performer

@@ -10,7 +10,7 @@ from types import ModuleType
 
 import pytest
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 
@@ -41,7 +41,7 @@ def export_abi() -> ModuleType:
 def compiled(export_abi: ModuleType) -> ModuleType:
     """contracts/export_abi.py, having compiled what `make test` has not."""
     with _alone():
-        export_abi.compile_contracts(group_of_this_process())
+        export_abi.compile_contracts(child_process_group())
     return export_abi
 
 

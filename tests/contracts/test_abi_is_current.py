@@ -10,7 +10,7 @@ from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.gas_limits import MOST_SIMULATED
+from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 
 ROOT = Path(__file__).parents[2]
@@ -106,7 +106,7 @@ def test_nothing_else_is_committed_beside_them(export_abi: ModuleType) -> None:
 def test_every_contract_can_be_deployed_on_the_amsterdam_fork(name: str) -> None:
     """A contract's creation code includes the contracts that its constructor creates."""
     size = len(_committed(name).get("bytecode", "").removeprefix("0x")) // 2
-    assert size * AMSTERDAM.code_byte + CREATION_GAS <= MOST_SIMULATED
+    assert size * AMSTERDAM.code_byte + CREATION_GAS <= MAX_SIMULATION_GAS
 
 
 @pytest.mark.parametrize("name", EXPORTED)

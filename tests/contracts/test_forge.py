@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from effort import share
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 pytestmark = pytest.mark.timeout(400)  # The first build on a fresh machine, with the other tests beside it.
@@ -28,7 +28,7 @@ def _run(forge: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         capture_output=True,
         text=True,
         check=False,
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     )
 
 

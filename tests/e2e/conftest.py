@@ -9,7 +9,7 @@ from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, 
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.deployment import SetName
+from hourglass.testing.deployment import OperatorSetRef
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
 
@@ -24,8 +24,8 @@ async def start() -> AsyncIterator[Start]:
             environments: Sequence[Mapping[str, str]] | None = None,
             aggregators: int = 1,
             pace: Mapping[str, float] | None = None,
-            operator_sets: Sequence[SetName] = (1,),
-            weights: Sequence[Mapping[SetName, int]] | None = None,
+            operator_sets: Sequence[OperatorSetRef] = (1,),
+            weights: Sequence[Mapping[OperatorSetRef, int]] | None = None,
             secured: bool = False,
             collector: str | None = None,
             block_s: int | None = None,

@@ -18,7 +18,7 @@ from foundry import COMPILER, Author, forge
 from guides import ROOT, blocks
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.network import load_network, paying_account
+from hourglass.cli.common.network import load_network, load_paying_account
 
 GUIDE = ROOT / "docs" / "developers" / "act-on-results.md"
 NAMED = re.compile(r"(?:#|//) (\w+\.\w+)\n")
@@ -122,14 +122,14 @@ def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
     (mentioned,) = re.findall(r"`(hourglass deploy price-feed checked\.py[^`]*)`", GUIDE.read_text("utf-8"))
     made = address_in(reader.run(mentioned))
     reader.change("checked.py", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", made)
-    reader.shell.ask("workflow", "register", "checked.py")
-    assert reader.shell.ask("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
+    reader.shell.request("workflow", "register", "checked.py")
+    assert reader.shell.request("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
 
 
 async def test_the_guide_s_reader_pays_for_deliveries_where_there_is_a_fee_vault(reader: Reader) -> None:
     config = load_network(reader.shell.network_file)
     async with EvmChain.connect(config.chain) as chain:
-        await open_vault(chain, paying_account(config))
+        await open_vault(chain, load_paying_account(config))
     said = [await asyncio.to_thread(reader.run, line) for line in commands() if "hourglass fees" in line]
     assert "0.02 ETH" in said[-1]
 

@@ -10,7 +10,7 @@ import yaml
 from local_network_driver import LocalNetworkDriver
 from webhook_receiver import TOKEN, Pager, open_pager
 
-from aggregator.metrics import ENOUGH
+from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
@@ -29,7 +29,7 @@ async def test_a_webhook_hears_of_a_silent_operator_an_empty_account_and_a_lost_
         (aggregator,), (agent, silent) = play.network.aggregators, play.network.agents
         await silent.process.kill()
         await set_balance(play, ETHER // 50)
-        for _ in range(ENOUGH):
+        for _ in range(MIN_PHASE_SAMPLES):
             await play.until_ended(await play.execute(spec))
         told = await until_told(play, pager, "firing", SILENT, operator=str(silent.account.address))
         assert told["labels"]["instance"] == str(aggregator.account.address)
@@ -80,7 +80,7 @@ async def until_told(
     """The latest that the webhook has heard of this alert, once it is that."""
 
     def latest() -> tuple[str, dict[str, Any]]:
-        about = [one for one in pager.told(alert) if labels.items() <= one[1]["labels"].items()]
+        about = [one for one in pager.as_data(alert) if labels.items() <= one[1]["labels"].items()]
         return about[-1] if about else ("", {})
 
     async def is_so() -> bool:

@@ -24,7 +24,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.node_processes import STOP_TIMEOUT_S
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.phases import PhaseType
 
@@ -98,7 +98,7 @@ async def running(core: Core, node: LocalNode) -> AsyncIterator[None]:
             stderr=log,
             cwd=core.source,
             env=core.environment,
-            process_group=group_of_this_process(),
+            process_group=child_process_group(),
         )
     try:
         assert process.stdout is not None

@@ -14,7 +14,7 @@ import pytest
 from effort import PATIENCE
 from shell_completion import completed
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 PATIENCE_S = 60.0 * PATIENCE
 
@@ -73,7 +73,7 @@ class Running:
             stderr=subprocess.STDOUT,
             text=True,
             env={**os.environ, "TMPDIR": str(self.temporary), "COLUMNS": "200"},
-            process_group=group_of_this_process(),
+            process_group=child_process_group(),
         )
         self.said = ""
 

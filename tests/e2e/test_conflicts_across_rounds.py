@@ -24,7 +24,7 @@ from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.local_network import LocalNode
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Round, Tick
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import subject_of
 from messages.wire import encode
 
@@ -44,7 +44,7 @@ async def double_sign(play: LocalNetworkDriver, agent: LocalNode, execution: Exe
         open_keys(load_settings(settings_file(play, agent), AgentConfig), default_backend()) as keys,
         NatsBus.connect(BusConfig(url=play.network.nats.url)) as bus,
     ):
-        for round, result in ((Round(0), view.result), (FIRST_ROUND_AHEAD, b"a lie")):
+        for round, result in ((Round(0), view.result), (FIRST_SPECULATIVE_ROUND, b"a lie")):
             unsigned = samples.unsigned(result, slot=slot._replace(round=round), **pinned)
             attestation = Signer(MemoryJournal(), keys).attest(unsigned)
             await bus.publish(str(subject_of(attestation)), encode(attestation))
@@ -55,7 +55,7 @@ async def test_committed_operator_is_detected_named_and_slashed_and_an_uncommitt
 ) -> None:
     spec = f"{workflows / 'in_a_row.py'}:row"
     play = await start(spec)
-    network, operator_set = play.network, play.network.deployment.identified(1)
+    network, operator_set = play.network, play.network.deployment.operator_set_id(1)
     cheater, uncommitted = network.agents[3:]
 
     async def run(*words: str) -> Any:

@@ -100,7 +100,7 @@ async def test_bus_wiped_in_the_middle_of_a_phase(
 
     await play.until("the first observation", observed)
     await play.network.nats.kill()
-    play.network.nats.forget()
+    play.network.nats.delete_store()
     for gate in gates(tmp_path):
         gate.touch()
     await play.network.nats.up()

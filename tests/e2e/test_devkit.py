@@ -167,7 +167,7 @@ async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_c
 
 async def mailbox_with_terms(anvil: Anvil, world: Transported) -> tuple[Address, Address]:
     """A mailbox in which the AVS has its terms already; and a verifier of ECDSA sets, which has none."""
-    script = await DeploymentScript.by(anvil, anvil.accounts[0])
+    script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
     owner = str(anvil.accounts[0].address)
     ecdsa_table = script.deploy("EcdsaOperatorTable", owner)
     mailbox = script.deploy("TaskMailbox", str(world.verifier), str(ecdsa_table))
@@ -181,7 +181,9 @@ async def mailbox_with_terms(anvil: Anvil, world: Transported) -> tuple[Address,
 async def view(anvil: Anvil, contract: str, address: str, function: str, *arguments: object) -> Any:
     known = load_contract(contract)
     call = {"to": address, "data": "0x" + known.call(function, *arguments).hex()}
-    (answer,) = known.answer(function, bytes.fromhex((await anvil.request("eth_call", call, "latest"))[2:]))
+    (answer,) = known.decode_result(
+        function, bytes.fromhex((await anvil.request("eth_call", call, "latest"))[2:])
+    )
     return answer
 
 

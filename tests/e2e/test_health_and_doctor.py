@@ -24,16 +24,16 @@ from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.config.models import NodeType, model_of
-from hourglass.cli.doctor.checks import examine
+from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus, grade
-from hourglass.monitoring.status_client import ask_readiness
+from hourglass.monitoring.status_client import fetch_readiness
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import DeploymentScript, replace_key
 from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import HOSTS, free_port, let_in
+from hourglass.testing.nats_server import HOSTS, authorize_nodes, free_port
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets
 from hourglass.workflow.identifiers import Address
 
@@ -53,7 +53,7 @@ UNFIT = (CheckStatus.FAILS, CheckStatus.STOPS)
 class Watched:
     """A network whose nodes all have an `api`, tell a webhook of alerts, and read the chain through one endpoint."""
 
-    play: LocalNetworkDriver
+    play_story: LocalNetworkDriver
     network: LocalNetwork
     endpoint: FaultyEndpoint
     pager: Pager
@@ -106,7 +106,7 @@ def change(node: LocalNode, settings: dict[str, Any]) -> None:
 async def failures(node: LocalNode) -> dict[str, str]:
     """What `hourglass health` says, by the reason's code."""
     url = f"http://127.0.0.1:{settings_of(node)['api']['port']}"
-    while not (checks := await asyncio.to_thread(ask_readiness, url)):
+    while not (checks := await asyncio.to_thread(fetch_readiness, url)):
         await asyncio.sleep(0.1)
     return {one["reason"]: one["says"] for one in checks.values() if not one["passes"]}
 
@@ -118,8 +118,8 @@ async def until_both_say(node: LocalNode, reason: Reason, remedy: str) -> None:
             await asyncio.sleep(0.1)
     assert remedy in failing[reason.code]
     kind = NodeType.aggregator if node.name.startswith("aggregator") else NodeType.agent
-    model: Any = model_of(kind)
-    found = await examine(kind, model.model_validate(settings_of(node)))
+    model: Any = load_settings_model(kind)
+    found = await run_checks(kind, model.model_validate(settings_of(node)))
     unfit = [one for one in found if one.verdict in UNFIT]
     assert {one.reason for one in unfit} == {reason}, found
     assert all(remedy in one.remedy for one in unfit), unfit
@@ -131,15 +131,15 @@ async def until_both_are_content(node: LocalNode) -> None:
         while await failures(node):
             await asyncio.sleep(0.1)
     kind = NodeType.aggregator if node.name.startswith("aggregator") else NodeType.agent
-    model: Any = model_of(kind)
-    found = await examine(kind, model.model_validate(settings_of(node)))
-    assert grade(found).is_fit, found
+    model: Any = load_settings_model(kind)
+    found = await run_checks(kind, model.model_validate(settings_of(node)))
+    assert grade(found).is_ready, found
 
 
 async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_restarted(
     watched: Watched,
 ) -> None:
-    network, play = watched.network, watched.play
+    network, play = watched.network, watched.play_story
     (aggregator,) = network.aggregators
     await play.until_ended(await play.execute(SPEC))
     # What a full disk does to a write, the system does to any process on demand.
@@ -155,7 +155,7 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
     resource.prlimit(network.nats.process.pid, resource.RLIMIT_FSIZE, (UNLIMITED, UNLIMITED))
     who = str(aggregator.account.address)
     await watched.pager.until(
-        lambda pager: any(one["labels"]["instance"] == who for _, one in pager.told("HourglassBusFull"))
+        lambda pager: any(one["labels"]["instance"] == who for _, one in pager.as_data("HourglassBusFull"))
     )
     await until_both_say(watched.nodes[0], Reason.BUS_FULL, "restart the server")
     lines = [json.loads(line) for line in aggregator.process.log.read_text("utf-8").splitlines()]
@@ -185,16 +185,16 @@ async def test_an_operator_may_not_answer_for_a_set_that_the_bus_does_not_know_a
     watched: Watched,
 ) -> None:
     network, (first, second) = watched.network, watched.network.agents
-    sets, aggregators = (network.deployment.identified(1),), [network.aggregators[0].account.address]
+    sets, aggregators = (network.deployment.operator_set_id(1),), [network.aggregators[0].account.address]
     operators = {first.account.address: sets, second.account.address: sets}
     server = network.nats
-    let_in(server.folder, server.port, operators | {second.account.address: ()}, aggregators)
+    authorize_nodes(server.folder, server.port, operators | {second.account.address: ()}, aggregators)
     await server.reload()
     # A node that has just started looks at once, and one that runs within half a minute.
     await second.process.stop(at_once=True)
     await second.process.start()
     await until_both_say(second, Reason.BUS_DENIED, "hourglass bus init")
-    let_in(server.folder, server.port, operators, aggregators)
+    authorize_nodes(server.folder, server.port, operators, aggregators)
     await server.reload()
     await until_both_are_content(second)
 
@@ -232,11 +232,11 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
     try:
         await watched.pager.until(
             lambda pager: any(
-                one["labels"]["instance"] == who for _, one in pager.told("HourglassClockWrong")
+                one["labels"]["instance"] == who for _, one in pager.as_data("HourglassClockWrong")
             )
         )
         assert not any(
-            one["labels"]["instance"] == who for _, one in watched.pager.told("HourglassChainLags")
+            one["labels"]["instance"] == who for _, one in watched.pager.as_data("HourglassChainLags")
         )
         async with asyncio.timeout(PATIENCE_S):
             while await failures(node):
@@ -281,7 +281,7 @@ async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_se
 ) -> None:
     anvil, node = watched.network.anvil, watched.nodes[-1]
     account = node.account.address
-    balance_wei = await watched.play.chain.balance(account)
+    balance_wei = await watched.play_story.chain.balance(account)
     await anvil.fund(account, 0)
     await until_both_say(node, Reason.INSUFFICIENT_FUNDS, "Send ether")
     console = f"http://127.0.0.1:{settings_of(node)['api']['port']}/console/"
@@ -296,7 +296,7 @@ async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_se
 async def list_aggregator(watched: Watched, account: Address) -> None:
     """This one alone."""
     deployment = watched.network.deployment
-    script = await DeploymentScript.by(watched.network.anvil, deployment.admin)
+    script = await DeploymentScript.for_account(watched.network.anvil, deployment.admin)
     name, gas = "WorkflowStateMachine", 1_000_000
     script.call(name, deployment.state_machine, gas, "setAggregators", [str(account)])
     await script.run()
@@ -319,7 +319,7 @@ async def test_a_new_key_behind_a_signer_counts_once_the_table_has_it(watched: W
         file.write_text(yaml.safe_dump(settings), "utf-8")
         await signer.start()
         await until_both_say(node, Reason.KEY_UNREGISTERED, "registered")
-        which = network.deployment.identified(1)
+        which = network.deployment.operator_set_id(1)
         await replace_key(network.anvil, network.deployment, which, node.account.address, new.bls[1])
         await until_both_are_content(node)
     finally:

@@ -17,7 +17,7 @@ from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.deployment import SetName
+from hourglass.testing.deployment import OperatorSetRef
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms, create_task
@@ -30,7 +30,7 @@ from messages.wire import decode
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 FIVE, SINGLE = f"{WORKFLOWS / 'five_types.py'}:five", f"{WORKFLOWS / 'single.py'}:single"
-STAKES: tuple[dict[SetName, int], ...] = ({1: 400, 2: 400}, {1: 400, 2: 400, 3: 400}, {1: 200, 3: 100})
+STAKES: tuple[dict[OperatorSetRef, int], ...] = ({1: 400, 2: 400}, {1: 400, 2: 400, 3: 400}, {1: 200, 3: 100})
 """By operator set. In the first set, no two reach two thirds without both large operators."""
 BROKEN = 3
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
@@ -113,7 +113,7 @@ async def test_a_plain_task_is_answered_to_the_mailbox(play: LocalNetworkDriver)
     mailbox = await open_mailbox(play.chain, play.config.chain)
     assert mailbox is not None
     sender = TransactionSender(play.chain, play.network.deployment.admin)
-    task = await create_task(sender, mailbox, play.network.deployment.identified(1), b"hello")
+    task = await create_task(sender, mailbox, play.network.deployment.operator_set_id(1), b"hello")
 
     async def verified() -> bool:
         found = await mailbox.task(task)

@@ -177,7 +177,10 @@ async def test_phases_and_their_ticks_and_plain_tasks_count_on_both_curves(
         await until_agents_sign(play)
         mailbox = await open_mailbox(chain, config.chain)
         assert mailbox is not None
-        sender, which = TransactionSender(chain, network.deployment.admin), network.deployment.identified(1)
+        sender, which = (
+            TransactionSender(chain, network.deployment.admin),
+            network.deployment.operator_set_id(1),
+        )
         task = await create_task(sender, mailbox, which, b"task")
         execution = await play.execute(spec, b"x")
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED

@@ -18,7 +18,7 @@ from vectors import load, raw
 
 from agent.performers.grpc import EXECUTE_TASK
 from agent.performers.wire.performer_pb2 import TaskRequest
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 WIRE = load("performer_wire")
 PATHS, CASES = WIRE["grpc_paths"], {case["message"]: raw(case["encoded"]) for case in WIRE["cases"]}
@@ -62,7 +62,7 @@ def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
         stderr=subprocess.PIPE,
         text=True,
         env={**os.environ, "SOURCE_API_KEY": "7be04d1a93c6f258"},
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     )
     try:
         assert process.stdout is not None

@@ -33,7 +33,7 @@ async def test_later_phases_commands_and_a_new_aggregator_have_the_bytes(
     aggregator = play.network.aggregators[0].process
     await aggregator.kill()
     await play.network.nats.kill()
-    play.network.nats.forget()
+    play.network.nats.delete_store()
     gate.touch()
     await play.network.nats.up()
     await aggregator.start()

@@ -15,12 +15,12 @@ from rich.console import Console
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import ChainLog
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.schedule.written import run_written
+from hourglass.cli.schedule.written import start_declared_schedules
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.project.workflow_files import load_workflow
@@ -28,7 +28,7 @@ from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorP
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.occurrences import following
+from hourglass.workflow.occurrences import next_occurrence_after
 from hourglass.workflow.schedules import schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
@@ -91,7 +91,7 @@ async def test_each_occurrence_is_started_once_while_aggregators_die_and_blocks_
                 runs = await schedules.runs(address)
                 assert {run.outcome for run in runs} == {"started"}
                 times = [run.at for run in runs]
-                expected = [following(terms, since) for since in (now, *times[:-1])]
+                expected = [next_occurrence_after(terms, since) for since in (now, *times[:-1])]
                 assert times == expected, "each once, and none left out"
                 last = runs[-1].execution_id
                 assert last is not None
@@ -103,7 +103,7 @@ async def test_each_occurrence_is_started_once_while_aggregators_die_and_blocks_
             async def logs(source: Address, topic: bytes) -> list[ChainLog]:
                 return [
                     log
-                    async for _, page in in_ranges(
+                    async for _, page in read_in_ranges(
                         partial(chain.logs_matching, source, (topic,)),
                         await chain.start_block(),
                         (await chain.head()).number,
@@ -194,7 +194,7 @@ async def test_each_event_starts_one_execution_and_a_false_one_is_not_worked() -
                 """Of all executions that it has started, in the order of their events."""
                 found = []
                 for aggregator in network.aggregators:
-                    for one in await schedules.begun((made,), aggregator.account.address):
+                    for one in await schedules.started_executions((made,), aggregator.account.address):
                         view = await chain.phase(one.execution_id, PhaseIndex(0))
                         if view is not None and view.result:
                             found.append(int.from_bytes(view.result, "big"))
@@ -227,7 +227,7 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), pace={"turn_s": 1.0})
     async with start_local(plan) as network:
         config = load_network(network.network_file)
-        (row,) = await run_written(config, desk, "10")
+        (row,) = await start_declared_schedules(config, desk, "10")
         assert row["every"] == "result of oracle: update"
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)

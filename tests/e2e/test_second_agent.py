@@ -11,7 +11,7 @@ from local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.monitoring.probe import complaint
+from hourglass.monitoring.probe import check_node
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
@@ -53,7 +53,7 @@ async def test_a_second_agent_signs_nothing_until_the_first_has_gone(workflows: 
                 await play.until("the second agent to see the first", waits)
                 assert await play.until_ended(await play.execute(spec)) is ExecutionStatus.COMPLETED
                 assert not starting.done()
-                told = await asyncio.to_thread(complaint, f"http://127.0.0.1:{port}")
+                told = await asyncio.to_thread(check_node, f"http://127.0.0.1:{port}")
                 assert "bus key: Another process is consuming this agent's requests" in str(told)
                 assert '"signed"' not in second.log.read_text()
                 await first.kill()

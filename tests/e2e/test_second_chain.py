@@ -27,9 +27,12 @@ from hourglass.client import Client
 from hourglass.client.registering import register
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries, open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import (
+    EvmRemoteDeliveries,
+    open_remote_deliveries,
+)
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.delivery.status_client import ask_remote_deliveries, ask_report
+from hourglass.extensions.delivery.status_client import fetch_remote_deliveries, fetch_report
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
@@ -52,18 +55,18 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5, "redeliver_s": 0.5}
 class TwoChains:
     """A network with three operators and two aggregators, and a price feed on the second chain."""
 
-    play: LocalNetworkDriver
+    play_story: LocalNetworkDriver
     remote: EvmRemoteDeliveries
     workflow: WorkflowId = field(init=False)
     feed: Address = field(init=False)
 
     @property
     def second(self) -> SecondChain:
-        assert self.play.network.second is not None
-        return self.play.network.second
+        assert self.play_story.network.second is not None
+        return self.play_story.network.second
 
     async def start(self, price: int) -> ExecutionId:
-        sender = TransactionSender(self.play.chain, self.play.admin)
+        sender = TransactionSender(self.play_story.chain, self.play_story.admin)
         receipt = await sender.send(ExecuteWorkflow(self.workflow, str(price).encode()))
         (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
         return started.execution_id
@@ -71,37 +74,37 @@ class TwoChains:
     async def execute(self, price: int) -> ExecutionId:
         """To its end at home."""
         execution = await self.start(price)
-        assert await self.play.until_ended(execution) is ExecutionStatus.COMPLETED
+        assert await self.play_story.until_ended(execution) is ExecutionStatus.COMPLETED
         return execution
 
     async def priced_by(self, spec: str) -> tuple[WorkflowId, Address]:
         """Register the workflow, and deploy a feed on the second chain for its first phase."""
-        admin, chain = self.play.network.deployment.admin, self.play.chain
+        admin, chain = self.play_story.network.deployment.admin, self.play_story.chain
         definition = load_workflow(spec).compile()
         trusted = str(self.remote.address), str(admin.address), definition.name
         code = load_contract("PriceFeed").creation(*trusted, 2, "ETH / USD")
         await deploy_once(self.remote.chain, TransactionSender(self.remote.chain, admin), code)
         # The feed rejects executions that started before its deployment, by the second chain's clock.
         if (lead_s := (await self.remote.chain.head()).timestamp - (await chain.head()).timestamp) > 0:
-            await self.play.network.anvil.request("evm_increaseTime", lead_s)
+            await self.play_story.network.anvil.request("evm_increaseTime", lead_s)
         there = Consumer(address_of_creation(code), chain_id=self.remote.chain_id)
         first, *rest = definition.phases
         made = await register(
             chain,
             TransactionSender(chain, admin),
             replace(definition, phases=(replace(first, remote_consumers=(there,)), *rest)),
-            deliveries=await open_deliveries(chain, self.play.config.chain),
-            reports=await open_reports(chain, self.play.config.chain),
+            deliveries=await open_deliveries(chain, self.play_story.config.chain),
+            reports=await open_reports(chain, self.play_story.config.chain),
         )
         return made.workflow_id, there.account
 
     async def name(self, confirmations: int = 0, gas_limit: int = 500_000) -> None:
         """Name the feed anew: so many blocks have to stand on a result, and it may use so much gas."""
-        reports = await open_reports(self.play.chain, self.play.config.chain)
+        reports = await open_reports(self.play_story.chain, self.play_story.config.chain)
         assert reports is not None
         there = Consumer(self.feed, gas_limit, self.remote.chain_id, confirmations)
-        call = reports.naming(self.workflow, PhaseIndex(0), self.remote.chain_id, there)
-        await TransactionSender(self.play.chain, self.play.admin).send(call)
+        call = reports.build_set_consumer_call(self.workflow, PhaseIndex(0), self.remote.chain_id, there)
+        await TransactionSender(self.play_story.chain, self.play_story.admin).send(call)
 
     async def answers(self) -> int:
         (answer,) = await self.remote.chain.view(load_contract("PriceFeed"), self.feed, "latestAnswer")
@@ -115,7 +118,7 @@ class TwoChains:
         async def is_there() -> bool:
             return await self.answers() == price
 
-        await self.play.until(f"the price {price} on the second chain", is_there)
+        await self.play_story.until(f"the price {price} on the second chain", is_there)
 
 
 @pytest.fixture
@@ -126,7 +129,7 @@ async def two_chains() -> AsyncIterator[TwoChains]:
         network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
-        remote = await stack.enter_async_context(open_remote(config.chains[0].settings()))
+        remote = await stack.enter_async_context(open_remote_deliveries(config.chains[0].settings()))
         made = TwoChains(LocalNetworkDriver(network, chain, config), remote)
         made.workflow, made.feed = await made.priced_by(SPEC)
         yield made
@@ -139,7 +142,7 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
     await two_chains.until(1_234)
 
     # An aggregator is killed, and the chain is away for a while: nothing waits at home.
-    await two_chains.play.network.aggregators[0].process.stop(at_once=True)
+    await two_chains.play_story.network.aggregators[0].process.stop(at_once=True)
     await two_chains.second.anvil.down(tmp_path / "state.json")
     await two_chains.execute(1_300)
     await asyncio.sleep(1.0)
@@ -151,10 +154,10 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
 async def test_a_released_contract_gets_a_finalized_result_after_all_agents_were_away(
     two_chains: TwoChains,
 ) -> None:
-    play, remote, network = two_chains.play, two_chains.remote, two_chains.play.network
+    play, remote, network = two_chains.play_story, two_chains.remote, two_chains.play_story.network
     terms = await EvmRemoteDeliveries(remote.chain, remote.address).terms()
     (is_ecdsa,) = await remote.read("isEcdsa")
-    trusted = terms.home_chain, str(terms.reports), str(terms.verifier), is_ecdsa
+    trusted = terms.source_chain, str(terms.reports), str(terms.verifier), is_ecdsa
     operator_set = str(terms.operator_set.avs), terms.operator_set.number
     released = await deploy_first_remote_deliveries(
         remote.chain, play.admin, *trusted, operator_set, terms.threshold
@@ -186,7 +189,7 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     two_chains.workflow, two_chains.feed = await two_chains.priced_by(SETTLED)
     await two_chains.second.anvil.down(tmp_path / "state.json")
     execution = await two_chains.start(1_234)
-    play = two_chains.play
+    play = two_chains.play_story
 
     async def says_why() -> bool:
         told = [await play.chain.phase(execution, PhaseIndex(one)) for one in (0, 1)]
@@ -205,12 +208,12 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
     execution = await two_chains.execute(555)
 
     async def has_failed() -> bool:
-        url = two_chains.play.network.api_url
-        told = await asyncio.to_thread(ask_remote_deliveries, url, execution, "")
+        url = two_chains.play_story.network.api_url
+        told = await asyncio.to_thread(fetch_remote_deliveries, url, execution, "")
         return any(one["tries"] for one in told)
 
-    await two_chains.play.until("a refusal", has_failed)
-    page = f"{two_chains.play.network.api_url}/console/executions/0x{execution.hex()}"
+    await two_chains.play_story.until("a refusal", has_failed)
+    page = f"{two_chains.play_story.network.api_url}/console/executions/0x{execution.hex()}"
     told = await asyncio.to_thread(fetch, Request(page), 10.0, 10.0)
     assert f"contract on chain {two_chains.remote.chain_id}: failing".encode() in told
     await two_chains.name()
@@ -218,13 +221,13 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
 
 
 async def test_what_the_first_chain_does_not_hold_has_no_effect_on_the_second(two_chains: TwoChains) -> None:
-    play, chain = two_chains.play, two_chains.play.chain
+    play, chain = two_chains.play_story, two_chains.play_story.chain
     # Somebody asks for a report of a phase that is still open, with a result of their choice.
     stopped = [node.process for node in play.network.aggregators]
     for one in stopped:
         await one.stop(at_once=True)
     execution = await two_chains.start(666)
-    terms, timestamp = await two_chains.remote.terms(), await two_chains.remote.newest_table()
+    terms, timestamp = await two_chains.remote.terms(), await two_chains.remote.latest_table_timestamp()
     about = two_chains.remote.chain_id, execution, PhaseIndex(0)
     slot = report_slot(chain.chain_id, terms.reports, bytes(32), timestamp)
     result = (666).to_bytes(32, "big")
@@ -253,7 +256,7 @@ async def test_what_the_first_chain_does_not_hold_has_no_effect_on_the_second(tw
 
 
 async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chains: TwoChains) -> None:
-    network = two_chains.play.network
+    network = two_chains.play_story.network
     for one in network.aggregators:
         await two_chains.second.anvil.fund(one.account.address, 0)
     execution = await two_chains.execute(777)
@@ -267,8 +270,8 @@ async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chai
     assert json.loads(again.stdout)["gas used"] == 0
 
     # A program does the same.
-    other, chain = await two_chains.execute(779), two_chains.play.config.chain
-    urls, priced = two_chains.play.config.aggregators, load_workflow(SPEC)
+    other, chain = await two_chains.execute(779), two_chains.play_story.config.chain
+    urls, priced = two_chains.play_story.config.aggregators, load_workflow(SPEC)
     async with Client(
         chain.rpc_url, chain.state_machine, aggregators=urls, deliveries=chain.deliveries
     ) as client:
@@ -276,12 +279,12 @@ async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chai
             client.execution(priced, other), priced.phases[0], two_chains.remote.chain_id
         )
     data = load_contract("RemoteDeliveries").call("deliver", *signed)
-    payer = TransactionSender(two_chains.remote.chain, two_chains.play.admin)
+    payer = TransactionSender(two_chains.remote.chain, two_chains.play_story.admin)
     await payer.send(CallContract(two_chains.remote.address, data))
     assert await two_chains.answers() == 779
 
     # Nobody has operators sign what is not certified.
     other = DeliveryArguments(execution, PhaseIndex(0), 1, (778).to_bytes(32, "big"))
-    why = await asyncio.to_thread(ask_report, network.api_url, two_chains.remote.chain_id, other, "")
+    why = await asyncio.to_thread(fetch_report, network.api_url, two_chains.remote.chain_id, other, "")
     assert isinstance(why, str)
     assert "OtherResult" in why

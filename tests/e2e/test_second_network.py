@@ -10,7 +10,7 @@ import pytest
 import yaml
 from commands import PATIENCE_S, run
 
-from hourglass.cli.local.dev import feeds, network_plan
+from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.workflow.identifiers import Address
@@ -63,7 +63,7 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
         # Operators get the folder with the addresses that this adds.
         await follow(commands[0])
 
-    async with feeds() as url:
+    async with serve_example_prices() as url:
         plan = replace(network_plan(url, (f"{project}/workflow.py",), 3, {}), chain_id=CHAIN_ID)
         async with start_local(plan, prepare=prepare) as network:
             for command in commands[1:]:

@@ -10,7 +10,7 @@ import yaml
 from local_network_driver import Start
 
 from agent.config import AgentConfig
-from hourglass.cli.config.variables import PREFIX, variable_of
+from hourglass.cli.config.variables import PREFIX, variable_name
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.testing.nats_server import free_port
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.soak
 def as_variables(process: NodeProcess) -> dict[str, str]:
     """An agent's file, section by section."""
     settings: dict[str, Any] = yaml.safe_load((process.log.parent / "config.yaml").read_text())
-    return {variable_of(AgentConfig, (name,)): to_text(value) for name, value in settings.items()}
+    return {variable_name(AgentConfig, (name,)): to_text(value) for name, value in settings.items()}
 
 
 def to_text(value: Any) -> str:

@@ -15,7 +15,7 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.local.dev import feeds, network_plan
+from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
@@ -79,7 +79,7 @@ async def test_services_of_templates_miss_no_tick_and_act(tmp_path: Path) -> Non
         for project in projects:
             await project.prepare(network)
 
-    async with feeds() as feed_url:
+    async with serve_example_prices() as feed_url:
         plan = replace(network_plan(feed_url, specs, 5, {}), block_s=BLOCK_S)
         async with start_local(plan, prepare=prepare) as network:
             config = load_network(network.network_file)

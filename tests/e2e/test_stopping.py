@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from local_network_driver import Start, Witnessing
 
-from hourglass.monitoring.probe import complaint
+from hourglass.monitoring.probe import check_node
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.series import decode_series
 
@@ -29,10 +29,10 @@ async def test_every_node_is_replaced_during_a_continuous_phase_and_no_tick_is_m
             assert node.process.process.returncode == 0
             await node.process.start()
             if node in play.network.aggregators:
-                url = f"http://127.0.0.1:{node.process.announced}"
+                url = f"http://127.0.0.1:{node.process.ready_text}"
 
                 async def ready(url: str = url) -> bool:
-                    return await asyncio.to_thread(complaint, url) is None
+                    return await asyncio.to_thread(check_node, url) is None
 
                 await play.until(f"{node.name} to be ready", ready)
         over.touch()

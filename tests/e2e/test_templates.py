@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from commands import PATIENCE_S, run
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 EFFECTS = {
     "price-oracle": ("Feed has acted on `update`", "Contracts now read from the feed"),
@@ -44,7 +44,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
         stderr=subprocess.STDOUT,
         text=True,
         env={**os.environ, "COLUMNS": "240"},
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     ) as process:
         assert process.stdout is not None
         try:

@@ -18,7 +18,7 @@ from foundry import COMPILER, Author, forge
 from guides import BLOCK, ROOT, blocks
 from wheels import copied_source
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 TUTORIAL = "docs/tutorial.md"
 CHAINLINK = "docs/from-chainlink.md"
@@ -78,7 +78,7 @@ class Terminal:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            process_group=group_of_this_process(),
+            process_group=child_process_group(),
         ) as process:
             try:
                 yield process

@@ -14,11 +14,11 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.registration import register
-from hourglass.chain.starting_event import found_on
+from hourglass.chain.starting_event import find_starting_event
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.schedule.written import run_written
+from hourglass.cli.schedule.written import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.extensions.schedules.contracts.port import Occurrence
@@ -27,7 +27,7 @@ from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorP
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.starting_event import COMPLETED, StartingEvent, origin_topics
+from hourglass.workflow.starting_event import PHASE_COMPLETED_TOPIC, StartingEvent, origin_topics
 from hourglass.workflow.triggers import chain_event
 from messages.subjects import RESPONSES
 from messages.types import Refusal
@@ -115,7 +115,7 @@ async def test_certificates_in_a_request_get_no_invented_event_signed_and_block_
         await at.creator.send(
             at.schedules.create_for_events(at.creator.account.address, "moved", awaited, limits, ETHER)
         )
-        (schedule,) = await at.schedules.served(for_events=True)
+        (schedule,) = await at.schedules.list_served(for_events=True)
         invented = StartingEvent(token, b"\5" * 32, 0, (keccak(b"Moved(uint256)"),), bytes(32))
         started = await at.start_for(schedule.awaits.address, invented)
         requests = [await request_for(at.chain, started, certified) for certified in (None, ())]
@@ -136,8 +136,8 @@ async def test_a_third_partys_execution_does_not_become_the_creators_through_aft
     async with scene("oracle", "desk", "ledger") as at:
         oracle = await at.register("oracle")
         for name in ("desk", "ledger"):
-            await run_written(at.config, load_workflow(f"{FILE}:{name}"), "1")
-        desks_schedule = (await at.schedules.served(for_events=True))[0].awaits.address
+            await start_declared_schedules(at.config, load_workflow(f"{FILE}:{name}"), "1")
+        desks_schedule = (await at.schedules.list_served(for_events=True))[0].awaits.address
         await at.creator.send(ExecuteWorkflow(oracle, b"ETH/USD"))
         assert await at.results(3) == [500_100] * 3
 
@@ -154,9 +154,11 @@ async def test_a_third_partys_execution_does_not_become_the_creators_through_aft
 
 async def result_event(at, upstream):
     head = (await at.chain.head()).number
-    (log,) = await at.chain.logs_matching(at.chain.state_machine, (COMPLETED, upstream.execution_id), 0, head)
+    (log,) = await at.chain.logs_matching(
+        at.chain.state_machine, (PHASE_COMPLETED_TOPIC, upstream.execution_id), 0, head
+    )
     topics = log.topics + origin_topics(at.creator.account.address, "oracle", "quote")
     index = (await at.chain.logs_of(log.tx_hash)).index(log)
     event = StartingEvent(log.emitter, log.tx_hash, index, topics, log.data)
-    assert await found_on(at.chain, event) is not None
+    assert await find_starting_event(at.chain, event) is not None
     return event

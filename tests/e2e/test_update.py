@@ -26,7 +26,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.testing.anvil import find_anvil
 from hourglass.testing.nats_server import find_nats_server
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
@@ -113,7 +113,7 @@ class OldNetwork:
             *documented(NODES[kind], paths),
             stdout=PIPE,
             stderr=log,
-            process_group=group_of_this_process(),
+            process_group=child_process_group(),
         )
         os.close(log)
         self.new[name] = started
@@ -154,7 +154,7 @@ async def network_of(commit: str, folder: Path) -> AsyncIterator[OldNetwork]:
         env=release,
         stdin=PIPE,
         stdout=PIPE,
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     )
     assert process.stdin is not None
     assert process.stdout is not None

@@ -10,7 +10,7 @@ import commands
 import pytest
 from local_network_driver import LocalNetworkDriver, Start
 
-from hourglass.testing.nats_server import let_in
+from hourglass.testing.nats_server import authorize_nodes
 
 pytestmark = pytest.mark.soak
 
@@ -60,9 +60,9 @@ async def test_an_operator_that_the_bus_shut_out_and_an_aggregator_without_money
 async def shut_out(play: LocalNetworkDriver, number: int) -> None:
     """The bus knows the operator no longer."""
     network = play.network
-    sets = (network.deployment.identified(1),)
+    sets = (network.deployment.operator_set_id(1),)
     members = {node.account.address: sets for node in network.agents if node.name != f"operator-{number}"}
-    let_in(
+    authorize_nodes(
         network.nats.folder, network.nats.port, members, [one.account.address for one in network.aggregators]
     )
     await network.nats.reload()

@@ -23,7 +23,7 @@ from hourglass.certificate.digests import (
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.endpoints.aiohttp_session import HttpAnswer, HttpSession
+from hourglass.chain.endpoints.aiohttp_session import HttpResponse, HttpSession
 from hourglass.chain.endpoints.http import Rpc
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
@@ -76,8 +76,8 @@ class _Answers(HttpSession):
         super().__init__({}, 1)
         self._bodies = bodies
 
-    async def post(self, url: str, data: bytes) -> HttpAnswer:
-        return HttpAnswer(200, self._bodies.pop(0) if len(self._bodies) > 1 else self._bodies[0])
+    async def post(self, url: str, data: bytes) -> HttpResponse:
+        return HttpResponse(200, self._bodies.pop(0) if len(self._bodies) > 1 else self._bodies[0])
 
 
 @cache

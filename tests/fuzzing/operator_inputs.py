@@ -16,9 +16,9 @@ from pydantic import BaseModel
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.config.given_settings import GivenSettings
-from hourglass.cli.config.loading import check_settings, given_by_text
-from hourglass.cli.devkit.call import read_call
+from hourglass.cli.config.given_settings import RawSettings
+from hourglass.cli.config.loading import check_settings, parse_raw_settings
+from hourglass.cli.devkit.call import parse_call
 from hourglass.cli.devkit.context import read_context
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, read_keystore, write_keystore
@@ -55,7 +55,7 @@ KEYSTORE = Form(JSON.read, lambda tree: JSON.write(_cheap(tree)), some_tree)
 def _settings(name: str, model: type[BaseModel], *samples: Any) -> Target:
     return Target(
         f"{name}_settings",
-        lambda data: check_settings(GivenSettings(_values(data), FILE), model),
+        lambda data: check_settings(RawSettings(_values(data), FILE), model),
         (ConfigError,),
         JSON,
         tuple(JSON.write(one) for one in samples),
@@ -175,7 +175,7 @@ TARGETS = (
     _settings("network", NetworkConfig, NETWORK),
     Target(
         "yaml",
-        lambda data: check_settings(given_by_text(data.decode("utf-8", "replace"), FILE), NetworkConfig),
+        lambda data: check_settings(parse_raw_settings(data.decode("utf-8", "replace"), FILE), NetworkConfig),
         (ConfigError,),
         Form(TEXT.read, TEXT.write, _other_yaml),
         (YAML, yaml.safe_dump(NETWORK).encode()),
@@ -189,7 +189,7 @@ TARGETS = (
     ),
     Target(
         "devkit_call",
-        lambda data: read_call(data.decode("utf-8", "replace")),
+        lambda data: parse_call(data.decode("utf-8", "replace")),
         (ConfigError,),
         JSON,
         (

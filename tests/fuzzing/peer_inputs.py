@@ -13,24 +13,24 @@ from evidence_cases import ECDSA_TABLE, TASK_SLOT, equivocation
 from fuzzing.engine import Target
 from fuzzing.forms import JSON, MSGPACK, TEXT, Form
 
-from agent.journal.interchange import JournalPage, decode_journal, encode_journal
+from agent.journal.interchange import JournalContents, decode_journal, encode_journal
 from agent.journal.port import JournalEntry
 from agent.signer.port import SignedBefore
 from agent.signer.wire import (
     LENGTH_BYTES,
-    Answer,
-    AskSigned,
-    Failed,
-    Named,
-    Noted,
-    NoteTime,
-    Question,
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    IdentityRequest,
+    IdentityResponse,
+    RecallRequest,
     SetKey,
-    Who,
-    decode_answer,
-    decode_question,
-    encode_answer,
-    encode_question,
+    SignerRequest,
+    SignerResponse,
+    decode_request,
+    decode_response,
+    encode_request,
+    encode_response,
 )
 from hourglass.certificate.digests import certificate_digest, message_hash
 from hourglass.certificate.evidence import Equivocation
@@ -41,7 +41,7 @@ from hourglass.replay.recording_file import (
     VERSION,
     decode_recording,
     encode_recording,
-    unsealed,
+    unwrap_content,
 )
 from hourglass.replay.replaying import replay, replay_definition
 from hourglass.workflow.identifiers import ChainTime
@@ -97,7 +97,11 @@ def _sealed(content: bytes) -> bytes:
 
 
 RECORDED = _with_messages(
-    Form(lambda data: MSGPACK.read(unsealed(data)), lambda tree: _sealed(MSGPACK.write(tree)), MSGPACK.change)
+    Form(
+        lambda data: MSGPACK.read(unwrap_content(data)),
+        lambda tree: _sealed(MSGPACK.write(tree)),
+        MSGPACK.change,
+    )
 )
 
 
@@ -134,22 +138,22 @@ def _entry(number: int) -> JournalEntry:
 
 
 ATTEST = samples.unsigned()
-QUESTIONS: list[Question] = [
-    Who(),
-    AskSigned(samples.OBSERVATION_SLOT),
-    NoteTime(samples.STARTED_AT),
+QUESTIONS: list[SignerRequest] = [
+    IdentityRequest(),
+    RecallRequest(samples.OBSERVATION_SLOT),
+    HeartbeatRequest(samples.STARTED_AT),
     samples.unsigned_observation(b"\x01"),
     ATTEST,
 ]
-ANSWERS: list[Answer] = [
-    Named(ME, (SetKey(samples.SET, b"\x01" * 64),)),
+ANSWERS: list[SignerResponse] = [
+    IdentityResponse(ME, (SetKey(samples.SET, b"\x01" * 64),)),
     SignedBefore(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
-    Noted(True),
+    HeartbeatResponse(True),
     samples.observation_message(0, 7),
     samples.attestation(0, b"a"),
-    Failed("would_equivocate", "In execution 0x0e."),
+    ErrorResponse("would_equivocate", "In execution 0x0e."),
 ]
-JOURNAL = JournalPage(
+JOURNAL = JournalContents(
     ME, ChainTime(5), ChainTime(9), (_entry(1), _entry(2)), (samples.observation_message(0, 7),)
 )
 EVIDENCE = tuple(
@@ -180,19 +184,19 @@ TARGETS = (
     ),
     Target(
         "signer_question",
-        decode_question,
+        decode_request,
         (DecodeError,),
         MSGPACK,
-        _frames([encode_question(one) for one in QUESTIONS]),
-        lambda question: encode_question(question)[LENGTH_BYTES:],
+        _frames([encode_request(one) for one in QUESTIONS]),
+        lambda question: encode_request(question)[LENGTH_BYTES:],
     ),
     Target(
         "signer_answer",
-        decode_answer,
+        decode_response,
         (DecodeError,),
         _with_messages(MSGPACK),
-        _frames([encode_answer(one) for one in ANSWERS]),
-        lambda answer: encode_answer(answer)[LENGTH_BYTES:],
+        _frames([encode_response(one) for one in ANSWERS]),
+        lambda answer: encode_response(answer)[LENGTH_BYTES:],
     ),
     Target(
         "journal_file",

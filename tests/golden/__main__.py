@@ -137,14 +137,14 @@ async def _store_bus(network: LocalNetwork) -> None:
     stored: dict[str, Any] = {}
     async with NatsBus.connect(BusConfig(url=network.nats.url)) as bus:
         for stream in STREAMS:
-            seen = {name: await bus.last_seen(stream.name, name) for name in consumers[stream.name]}
+            seen = {name: await bus.consumer_state(stream.name, name) for name in consumers[stream.name]}
             stored[stream.name] = {
-                "since": await bus.remembers_since(stream.name),
+                "since": await bus.history_complete_since(stream.name),
                 "consumers": {
                     name: {
                         "since": one.since,
                         "last": one.last,
-                        "listens": one.listens,
+                        "listens": one.is_listening,
                         "notes": {**one.notes},
                     }
                     for name, one in seen.items()

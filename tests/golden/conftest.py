@@ -18,7 +18,7 @@ from golden.stored import DATA, StoredBus, aggregator, chain
 
 from hourglass.bus.nats import NatsBus
 from hourglass.cli.app import main
-from hourglass.cli.common.output import ANY_WIDTH
+from hourglass.cli.common.output import UNLIMITED_WIDTH
 from hourglass.cli.common.screen import out
 from hourglass.monitoring import status_client
 
@@ -58,8 +58,8 @@ def network_file(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 @pytest.fixture
 def ask(network_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Ask:
     monkeypatch.setattr(NatsBus, "connect", lambda _: nullcontext(StoredBus()))
-    monkeypatch.setenv("COLUMNS", str(ANY_WIDTH))
-    monkeypatch.setattr(out, "width", ANY_WIDTH)
+    monkeypatch.setenv("COLUMNS", str(UNLIMITED_WIDTH))
+    monkeypatch.setattr(out, "width", UNLIMITED_WIDTH)
     monkeypatch.setattr(
         status_client, "API_TIMEOUT_S", 60.0
     )  # A busy machine must not look like a silent aggregator.

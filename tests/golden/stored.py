@@ -73,12 +73,12 @@ class StoredBus:
             if matches_any(subjects, subject):
                 yield StoredMessage(subject, base64.b64decode(data), at)
 
-    async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
         """As the server knew it."""
         found = self._streams[stream]["consumers"].get(durable)
         return None if found is None else ConsumerState(**found)
 
-    async def remembers_since(self, stream: str) -> float | None:
+    async def history_complete_since(self, stream: str) -> float | None:
         """As the server said."""
         since: float | None = self._streams[stream]["since"]
         return since

@@ -9,20 +9,20 @@ from golden.conftest import Same
 
 from aggregator.attempt.events import (
     AttestationReceived,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     Effects,
     Event,
     ObservationReceived,
-    Opened,
     RefusalReceived,
-    Woken,
+    SessionOpened,
+    TimerFired,
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest
@@ -32,7 +32,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
 from messages.types import Observation
 
-PACE = Pace(grace_s=0.0, recall_s=1.0)
+PACE = TimingConfig(grace_s=0.0, recall_s=1.0)
 
 
 class Session:
@@ -40,7 +40,7 @@ class Session:
 
     def __init__(self, phase: PhaseDefinition) -> None:
         addresses = tuple(one.address for one in samples.AGGREGATORS)
-        terms = AttemptTerms(
+        terms = AttemptContext(
             me=addresses[0],
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -53,23 +53,25 @@ class Session:
             aggregators=addresses,
         )
         self.session = PhaseSession(terms, PACE)
-        self.hear(Opened())
+        self.on_message(SessionOpened())
 
-    def hear(self, event: Event, now: float = 0.0) -> None:
+    def on_message(self, event: Event, now: float = 0.0) -> None:
         effects: Effects = self.session.receive(event, now)
         for wish in effects:
             if isinstance(wish, Certify):
                 points = bn254.points_of(wish.signatures)
                 made = certify(samples.TABLE, wish.message_hash, points, samples.BACKEND)
-                self.hear(CertificateHolds(wish.slot, wish.digest, made, tuple(wish.signatures)), now)
+                self.on_message(
+                    CertificateVerified(wish.slot, wish.digest, made, tuple(wish.signatures)), now
+                )
 
     def attest(self, result: bytes, operators: Sequence[int], tick: int = 0) -> None:
         slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick)).in_round(Round(0))
         for number in operators:
-            self.hear(AttestationReceived(samples.attestation(number, result, slot)))
+            self.on_message(AttestationReceived(samples.attestation(number, result, slot)))
 
-    def refuse(self, number: int, code: str) -> None:
-        self.hear(RefusalReceived(samples.refusal(number, code)))
+    def start_reverting(self, number: int, code: str) -> None:
+        self.on_message(RefusalReceived(samples.refusal(number, code)))
 
     def told(self) -> bytes:
         return json.dumps(snapshot(self.session), indent=1).encode()
@@ -77,7 +79,7 @@ class Session:
 
 def test_an_attempt_that_is_signed_outvoted_refused_and_late(same: Same) -> None:
     made = Session(samples.phase())
-    made.refuse(4, "handler_failed")
+    made.start_reverting(4, "handler_failed")
     made.attest(b"another", [3])
     same("snapshot-open.json", made.told())
     made.attest(b"result", [0, 1, 2])
@@ -89,28 +91,32 @@ def test_an_attempt_whose_deadline_has_passed(same: Same) -> None:
     made = Session(samples.phase())
     made.attest(b"odd", [0, 2, 4])
     made.attest(b"even", [1])
-    made.hear(ClockMoved(ChainTime(samples.DEADLINE + 1)), samples.TIMEOUT_S + 1)
+    made.on_message(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)), samples.TIMEOUT_S + 1)
     same("snapshot-late.json", made.told())
 
 
 def test_observations(same: Same) -> None:
     made = Session(samples.phase(PhaseType.COORDINATION))
     for number in (0, 2):
-        made.hear(ObservationReceived(samples.observation_message(number, 5_000 + number)))
-    made.refuse(1, "handler_timeout")
+        made.on_message(ObservationReceived(samples.observation_message(number, 5_000 + number)))
+    made.start_reverting(1, "handler_timeout")
     same("snapshot-observed.json", made.told())
 
 
 def test_ticks_certified_and_missed(same: Same) -> None:
     made = Session(samples.continuous())
-    made.hear(ClockMoved(samples.STARTED_AT))
+    made.on_message(ChainTimeAdvanced(samples.STARTED_AT))
     made.attest(TickValue(False, (101).to_bytes(32, "big")).encode(), [0, 1, 2], tick=1)
-    made.hear(ClockMoved(ChainTime(samples.STARTED_AT + samples.INTERVAL_S)), samples.INTERVAL_S)
+    made.on_message(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + samples.INTERVAL_S)), samples.INTERVAL_S)
     slot = samples.OBSERVATION_SLOT.at_tick(Tick(2))
     data = TickValue(False, (102).to_bytes(32, "big")).encode()
     digest = observation_digest(slot, samples.SET, samples.INPUTS, data)
     signed = SignedObservation(samples.OPERATORS[3], data, sign_digest(samples.SECRETS[3], digest))
-    made.hear(ObservationReceived(Observation(slot, samples.SET, samples.INPUTS, signed)), samples.INTERVAL_S)
-    made.hear(ClockMoved(ChainTime(samples.STARTED_AT + 2 * samples.INTERVAL_S)), 2 * samples.INTERVAL_S)
-    made.hear(Woken(), 2 * samples.INTERVAL_S + 1)
+    made.on_message(
+        ObservationReceived(Observation(slot, samples.SET, samples.INPUTS, signed)), samples.INTERVAL_S
+    )
+    made.on_message(
+        ChainTimeAdvanced(ChainTime(samples.STARTED_AT + 2 * samples.INTERVAL_S)), 2 * samples.INTERVAL_S
+    )
+    made.on_message(TimerFired(), 2 * samples.INTERVAL_S + 1)
     same("snapshot-ticks.json", made.told())

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from leftover_processes import until_gone
 
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
 ROOT = Path(__file__).parents[2]
 ENDLESS = r"""
@@ -61,7 +61,7 @@ def test_all_that_a_run_has_started_ends_with_it(tmp_path: Path, how: signal.Sig
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     ) as run:
         try:
             assert run.stdout is not None

@@ -4,8 +4,8 @@ import asyncio
 
 from aiohttp import ClientSession
 
-from hourglass.devtools.bench.console import measured_stops, pages_of_largest, steps
-from hourglass.devtools.bench.largest_execution import remember_largest
+from hourglass.devtools.bench.console import measure_loop_stalls, pages_of_largest, steps
+from hourglass.devtools.bench.largest_execution import add_largest_execution
 from hourglass.testing.network import memory_network
 
 OPERATORS = 256
@@ -18,10 +18,10 @@ async def test_no_request_stops_the_node_for_long_though_64_phases_depend_on_all
         while not any(one.head for one in network.aggregator_nodes):
             await asyncio.sleep(0.01)
         (node,) = network.aggregator_nodes
-        execution = remember_largest(node, OPERATORS)
+        execution = add_largest_execution(node, OPERATORS)
         home, longest, whole = f"http://127.0.0.1:{node.port}/", 0.0, 0.0
         for address in pages_of_largest(execution).values():
-            with measured_stops() as stops:
+            with measure_loop_stalls() as stops:
                 async with visitor.get(home + address) as answer:
                     assert answer.status == 200
                     await answer.read()

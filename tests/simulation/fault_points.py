@@ -10,7 +10,13 @@ from dataclasses import dataclass
 from hourglass.devtools.simulator.crashes import CrashPoint
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
-from hourglass.devtools.simulator.simulate import SeedResult, play, until_delivered, until_ended, until_served
+from hourglass.devtools.simulator.simulate import (
+    SeedResult,
+    run_scenario,
+    until_delivered,
+    until_ended,
+    wait_for_schedules,
+)
 
 EVENTS = 3
 """The number of transactions with events for schedules."""
@@ -53,7 +59,7 @@ class FaultPointSweep:
             await _one_execution(world)
             passed.update({node.name: dict(node.passed) for node in world.nodes})
 
-        outcome = play(self.plan, self.seed, count)
+        outcome = run_scenario(self.plan, self.seed, count)
         if not outcome.ok:
             raise AssertionError(f"Errors without any fault: {outcome.violations}")
         for name in nodes:
@@ -69,9 +75,9 @@ class FaultPointSweep:
             nonlocal deaths
             (victim,) = (node for node in world.nodes if node.name == point.node)
             await _one_execution(world, lambda: victim.arm(point.step, point.passage))
-            deaths = sum(node.deaths for node in world.nodes)
+            deaths = sum(node.crash_count for node in world.nodes)
 
-        return play(self.plan, self.seed, kill), deaths
+        return run_scenario(self.plan, self.seed, kill), deaths
 
 
 async def _one_execution(world: SimulatedNetwork, armed: Callable[[], None] | None = None) -> None:
@@ -83,7 +89,7 @@ async def _one_execution(world: SimulatedNetwork, armed: Callable[[], None] | No
         world.services.burst(EVENTS)
     must_complete = [await world.execute()]
     if world.services is not None:
-        await until_served(world, world.services)
+        await wait_for_schedules(world, world.services)
     await until_ended(world)
     await until_delivered(world)
-    world.witness.check_ended(must_complete)
+    world.checker.check_ended(must_complete)

@@ -8,7 +8,7 @@ import msgpack
 import pytest
 
 from hourglass.devtools.simulator import workloads
-from hourglass.devtools.simulator.adversary.moves import Move, Mutator, Play
+from hourglass.devtools.simulator.adversary.moves import Mutation, MutationKind, Mutator
 from hourglass.devtools.simulator.adversary.schema import (
     Absent,
     Binary,
@@ -22,11 +22,17 @@ from hourglass.devtools.simulator.adversary.schema import (
     layout_of,
     message_layout,
 )
-from hourglass.devtools.simulator.plan import FaultKind, Plan, liars, lying_aggregators, stakes
+from hourglass.devtools.simulator.plan import (
+    FaultKind,
+    Plan,
+    choose_byzantine_aggregators,
+    choose_byzantine_operators,
+    stakes,
+)
 from hourglass.devtools.simulator.simulate import simulate
-from messages.fields import UINT32_FIELD, WORD, Shape, listed, optional, row
+from messages.fields import UINT32_FIELD, WORD, Shape, list_of, optional, row
 from messages.types import TickCertificate
-from messages.wire import TABLES, Message
+from messages.wire import MESSAGE_CODECS, Message
 
 MAX_DECKS = 30
 
@@ -56,11 +62,11 @@ def random_message(tables: Tables, kind: str, random: Random) -> bytes:
     return bytes(msgpack.packb({"v": 1, "t": kind, "b": body}))
 
 
-def mutations(tables: Tables, kind: str) -> dict[Play, tuple[dict[str, Any], dict[str, Any] | None]]:
+def mutations(tables: Tables, kind: str) -> dict[Mutation, tuple[dict[str, Any], dict[str, Any] | None]]:
     """Mutate random messages until each play has changed one alone. Return the bodies before and after."""
     random = Random(kind)
     mutator = Mutator(tables, random)
-    wanted, found = mutator.plays(kind), {}
+    wanted, found = mutator.all_mutations(kind), {}
     for _ in range(MAX_DECKS * len(wanted)):
         data = random_message(tables, kind, random)
         mutator.remember(data)
@@ -75,15 +81,15 @@ def mutations(tables: Tables, kind: str) -> dict[Play, tuple[dict[str, Any], dic
 
 
 def test_the_schema_has_every_message_type() -> None:
-    assert {message_type for message_type, _ in TABLES.values()} == set(get_args(Message))
+    assert {message_type for message_type, _ in MESSAGE_CODECS.values()} == set(get_args(Message))
 
 
-@pytest.mark.parametrize("kind", TABLES)
+@pytest.mark.parametrize("kind", MESSAGE_CODECS)
 def test_every_move_is_played_on_every_field(kind: str) -> None:
-    played = mutations(TABLES, kind)
-    names = {field.name for field in fields(TABLES[kind][0])}
-    assert {Play(kind, (name,), move) for name in names for move in Move} <= played.keys()
-    assert {Play(kind, ("operator_set", "number"), move) for move in Move} <= played.keys()
+    played = mutations(MESSAGE_CODECS, kind)
+    names = {field.name for field in fields(MESSAGE_CODECS[kind][0])}
+    assert {Mutation(kind, (name,), move) for name in names for move in MutationKind} <= played.keys()
+    assert {Mutation(kind, ("operator_set", "number"), move) for move in MutationKind} <= played.keys()
     for play, (before, after) in played.items():
         assert after != before, play
         if play.path and after is not None:
@@ -95,21 +101,25 @@ def test_an_added_field_gets_every_move_at_every_depth() -> None:
     class WithReceipts(TickCertificate):
         receipts: tuple[tuple[int, bytes | None], ...] | None = None
 
-    receipts = optional(listed(row(lambda *parts: parts, tuple, block=UINT32_FIELD, proof=optional(WORD)), 4))
-    tables = {"with_receipts": (WithReceipts, {**TABLES["tick_certificate"][1], "receipts": receipts})}
+    receipts = optional(
+        list_of(row(lambda *parts: parts, tuple, block=UINT32_FIELD, proof=optional(WORD)), 4)
+    )
+    tables = {
+        "with_receipts": (WithReceipts, {**MESSAGE_CODECS["tick_certificate"][1], "receipts": receipts})
+    }
     played = mutations(tables, "with_receipts")
     paths = [("receipts",), ("receipts", "[]"), ("receipts", "[]", "block"), ("receipts", "[]", "proof")]
     assert {(play.path, play.move) for play in played if play.path[:1] == ("receipts",)} == {
-        (path, move) for path in paths for move in Move
+        (path, move) for path in paths for move in MutationKind
     }
-    before, dropped = played[Play("with_receipts", ("receipts",), Move.DROP)]
+    before, dropped = played[Mutation("with_receipts", ("receipts",), MutationKind.DROP)]
     assert "receipts" in before
     assert dropped is not None
     assert "receipts" not in dropped
 
 
 def test_an_absent_optional_field_becomes_present() -> None:
-    tables = {"note": (object, {"number": UINT32_FIELD, "proofs": optional(listed(WORD, 4))})}
+    tables = {"note": (object, {"number": UINT32_FIELD, "proofs": optional(list_of(WORD, 4))})}
     mutator, data = Mutator(tables, Random(0)), msgpack.packb({"v": 1, "t": "note", "b": {"number": 1}})
     results = [changed for changed, _ in (mutator.mutate(data) for _ in range(60)) if changed is not None]
     proofs = [msgpack.unpackb(changed)["b"].get("proofs") for changed in results]
@@ -124,17 +134,18 @@ def test_an_unknown_schema_construct_is_an_error() -> None:
 
 def test_honest_quorums_finish_every_workload_under_the_adversary(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without other faults, the simulator fails a seed in which any legitimate attempt times out."""
-    monkeypatch.setattr(workloads, "SHARE", 1.0)
+    monkeypatch.setattr(workloads, "WORKLOAD_PROBABILITY", 1.0)
     kinds = frozenset({FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.WORKLOADS})
     plan = Plan(operators=4, aggregators=2, phases=4, faults=kinds, other_chain=True)
     seed = next(
         seed
         for seed in range(0, 400, 4)  # these begin with the workflow that has all five phase types
-        if lying_aggregators(plan, seed) and liars(plan, seed, stakes(plan, seed))
+        if choose_byzantine_aggregators(plan, seed)
+        and choose_byzantine_operators(plan, seed, stakes(plan, seed))
     )
     result = simulate(plan, seed)
     assert result.violations == ()
-    assert {play.kind for play in result.counts.played} == TABLES.keys()
+    assert {play.kind for play in result.counts.mutations} == MESSAGE_CODECS.keys()
     assert result.counts.judged.keys() >= {
         *("observation", "attestation", "speculative attestation"),
         *("tick observation", "tick attestation", "task", "report"),

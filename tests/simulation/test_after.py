@@ -9,7 +9,12 @@ from effort import PATIENCE
 from hourglass import Context, Workflow, always
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.starting_event import AwaitedResult, StartingEvent, logged_data, payload_of
+from hourglass.workflow.starting_event import (
+    AwaitedResult,
+    StartingEvent,
+    encode_event_payload,
+    encode_result_log_data,
+)
 
 oracle, desk = Workflow("oracle"), Workflow("desk")
 LONG = bytes(15_999) + b"\x07"
@@ -57,22 +62,22 @@ async def refused(network: MemoryNetwork, execution: ExecutionId) -> None:
             await asyncio.sleep(0.05)
 
 
-@pytest.mark.parametrize("data", [b"", logged_data(LONG)], ids=["short", "long"])
+@pytest.mark.parametrize("data", [b"", encode_result_log_data(LONG)], ids=["short", "long"])
 async def test_nobody_works_for_a_result_that_there_is_not(data: bytes) -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
         told = StartingEvent(event.emitter, b"\x05" * 32, 0, event.topics, data)
-        await refused(network, await network.execute(payload_of(told)))
+        await refused(network, await network.execute(encode_event_payload(told)))
 
 
 async def test_nobody_works_for_a_long_result_with_other_data_or_of_another_contract() -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
-        network.ledger.log(event.emitter, event.topics, logged_data(LONG))
+        network.ledger.log(event.emitter, event.topics, encode_result_log_data(LONG))
         (log,) = network.ledger.newest.logs
         real = StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data)
         for false in (
-            replace(real, data=logged_data(LONG[:-1] + b"\x08")),
+            replace(real, data=encode_result_log_data(LONG[:-1] + b"\x08")),
             replace(real, emitter=network.operators[0]),
         ):
-            await refused(network, await network.execute(payload_of(false)))
+            await refused(network, await network.execute(encode_event_payload(false)))

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from agent.checks import AggregatorMessage, Objection
+from agent.checks import AggregatorMessage, Rejection
 from agent.node_io import NodeIO
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
 from hourglass.devtools.simulator.network import SimulatedNetwork, account
 from hourglass.devtools.simulator.plan import Plan, stakes
-from hourglass.devtools.simulator.simulate import SeedResult, play
+from hourglass.devtools.simulator.simulate import SeedResult, run_scenario
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -32,7 +32,7 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(Ledger.publish_table, "__defaults__", (0, BLOCK_S))
     monkeypatch.setattr(world, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(world, "PACE", {})
+    monkeypatch.setattr(world, "AGGREGATOR_TIMING", {})
 
 
 async def _nothing(_network: SimulatedNetwork) -> None:
@@ -51,7 +51,7 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
         await asyncio.sleep(3 * BLOCK_S + 0.001)
         execution = await network.execute()
         deadline = asyncio.get_running_loop().time() + BLOCK_S
-        while not network.witness.signed_ahead and asyncio.get_running_loop().time() < deadline:
+        while not network.checker.signed_speculatively and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(0.01)
         await story(network)
         while network.running():
@@ -69,7 +69,7 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
         blocks.extend(logged.block - start for logged in own if isinstance(logged.event, PhaseCompleted))
         blocks.extend(logged.block - start for logged in own if type(logged.event).__name__ == "Delivered")
 
-    result = play(PLAN, AGREE_THEN_ACT, script)
+    result = run_scenario(PLAN, AGREE_THEN_ACT, script)
     assert not result.violations
     return result, blocks
 
@@ -77,7 +77,7 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
 def test_one_block_takes_all_phases_and_the_consumer_acts_in_it() -> None:
     result, blocks = played()
     assert blocks == [1, 1, 1]
-    assert (result.counts.ahead, result.counts.in_vain, result.counts.duplicates) == (1, 0, 0)
+    assert (result.counts.ahead, result.counts.speculation_discarded, result.counts.duplicates) == (1, 0, 0)
 
 
 def test_a_new_stake_table_in_between_costs_a_block_and_no_attempt() -> None:
@@ -86,7 +86,7 @@ def test_a_new_stake_table_in_between_costs_a_block_and_no_attempt() -> None:
             network.ledger.publish_table(operator_set, tables[-1].operators)
 
     result, blocks = played(post)
-    assert (result.counts.ahead, result.counts.in_vain) == (0, 1)
+    assert (result.counts.ahead, result.counts.speculation_discarded) == (0, 1)
     assert max(blocks) <= 5, "two blocks were mined with the tables"
 
 
@@ -128,14 +128,14 @@ def test_where_nobody_can_foretell_a_phase_it_takes_a_block_of_its_own(
 def test_operators_of_earlier_releases_work_along_and_a_quorum_of_new_ones_is_enough(
     monkeypatch: pytest.MonkeyPatch, earlier: int, blocks_later: int
 ) -> None:
-    look, old = NodeIO.look, set[Address]()
+    look, old = NodeIO.read_snapshot, set[Address]()
 
     async def look_as_they_do(io: NodeIO, slot: ObservationSlot, message: AggregatorMessage) -> object:
-        if io.me.operator in old and getattr(message, "certified", None) is not None:
-            return Objection(Reason.TABLE_UNAVAILABLE, "None is pinned yet.")
+        if io.identity.operator in old and getattr(message, "certified", None) is not None:
+            return Rejection(Reason.TABLE_UNAVAILABLE, "None is pinned yet.")
         return await look(io, slot, message)
 
-    monkeypatch.setattr(NodeIO, "look", look_as_they_do)
+    monkeypatch.setattr(NodeIO, "read_snapshot", look_as_they_do)
     weights = stakes(PLAN, AGREE_THEN_ACT)
     lightest = sorted(range(PLAN.operators), key=lambda one: weights[one])
     old.update(account(f"operator {index}").address for index in lightest[:earlier])

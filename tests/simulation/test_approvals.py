@@ -13,8 +13,8 @@ from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.slots import phase_slot
 from hourglass.errors import RevertedError
-from hourglass.monitoring.status_client import ask_approvals, send_approval
-from hourglass.records.approvals import approval_states, given_in
+from hourglass.monitoring.status_client import fetch_approvals, send_approval
+from hourglass.records.approvals import approval_states, parse_approvals
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow import abi
 from hourglass.workflow.approval_encoding import ERC1271_SELECTOR
@@ -71,8 +71,8 @@ async def test_who_has_approved_and_who_has_not_is_seen(network: MemoryNetwork) 
     while await send(ALICE):
         await asyncio.sleep(0.01)  # until the aggregator has read of the execution
     assert "not from an allowlisted approver" in await send(MALLORY)
-    told = await asyncio.to_thread(ask_approvals, url, execution, "")
-    (state,) = approval_states(claims.compile().phases[0], given_in(told, 0))
+    told = await asyncio.to_thread(fetch_approvals, url, execution, "")
+    (state,) = approval_states(claims.compile().phases[0], parse_approvals(told, 0))
     alice, bob = map(str, APPROVERS)
     assert state.sentence({alice: "alice", bob: "bob"}) == "1 of 2 approvals: alice has approved; bob has not"
     async with aiohttp.ClientSession() as session:
@@ -141,7 +141,7 @@ async def test_aggregator_collects_wallet_and_contract_approvals_that_open_the_g
         for given in (key[:-1] + bytes([key[-1] - 27]), team, board, padded):
             assert await submit(network, execution, given) == ""
         url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
-        kept = given_in(await asyncio.to_thread(ask_approvals, url, execution, ""), 0)
+        kept = parse_approvals(await asyncio.to_thread(fetch_approvals, url, execution, ""), 0)
         assert kept == {APPROVERS[0]: key, TEAM: team, BOARD: board}
 
         def data(approvals: dict[Address, bytes]) -> bytes:

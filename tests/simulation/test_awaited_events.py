@@ -32,7 +32,9 @@ async def until(happened: Callable[[], bool]) -> None:
 
 def signers(network: MemoryNetwork) -> set[Address]:
     """Who has signed a result by now."""
-    return {one.operator for one in network._published(RESPONSES.name) if isinstance(one, Attestation)}
+    return {
+        one.operator for one in network._published_messages(RESPONSES.name) if isinstance(one, Attestation)
+    }
 
 
 def receipts() -> tuple[Workflow, Any]:

@@ -9,17 +9,17 @@ import samples
 
 from aggregator.attempt.events import (
     AttestationReceived,
-    ClockMoved,
+    ChainTimeAdvanced,
     Event,
     ObservationReceived,
-    Opened,
     RefusalReceived,
+    SessionOpened,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import Pace
-from aggregator.session_driver import Driver, Edges
+from aggregator.leader_rotation import TimingConfig
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.chain.calls import Call
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
@@ -52,8 +52,8 @@ class Operators:
 
     answers: list[Event]
     asked: int = 0
-    drivers: dict[int, Driver] = field(default_factory=dict)
-    _queue: asyncio.Queue[Driver] = field(default_factory=asyncio.Queue)
+    drivers: dict[int, SessionDriver] = field(default_factory=dict)
+    _queue: asyncio.Queue[SessionDriver] = field(default_factory=asyncio.Queue)
 
     async def publish(self, driver: int, data: bytes) -> None:
         if isinstance(decode(data), PhaseRequest):
@@ -62,7 +62,7 @@ class Operators:
         else:
             self.drivers[driver].close()  # it has proposed: all have observed
 
-    async def work(self) -> None:
+    async def run_handler(self) -> None:
         while True:
             driver = await self._queue.get()
             await asyncio.sleep(REQUEST_S)
@@ -73,7 +73,7 @@ class Operators:
 def requests_per_phase(kind: PhaseType, phases: int) -> float:
     operators = Operators(ANSWERS[kind])
 
-    def opened(number: int, pace: Pace) -> Driver:
+    def opened(number: int, pace: TimingConfig) -> SessionDriver:
         class Bus:
             async def publish(self, _subject: str, data: bytes, _traceparent: str | None = None) -> None:
                 await operators.publish(number, data)
@@ -84,21 +84,23 @@ def requests_per_phase(kind: PhaseType, phases: int) -> float:
         condition = encode(at_block(1_000_000)) if kind is PhaseType.CONDITIONAL else b""
         started = replace(samples.STARTED, deadline=ChainTime(samples.STARTED_AT + LENGTH_S))
         me = samples.AGGREGATORS[0]
-        terms = AttemptTerms(
+        terms = AttemptContext(
             *(me.address, samples.OBSERVATION_SLOT, started, samples.STARTED_AT),
             samples.phase(kind, timeout_s=LENGTH_S, trigger_condition=condition),
             *(samples.PAYLOAD, (), None, samples.TABLE, (me.address,)),
         )
         bus: Any = Bus()
-        driver = Driver(PhaseSession(terms, pace), Edges(bus, send, me, samples.BACKEND), StepTimes())
-        for event in (Opened(), ClockMoved(samples.STARTED_AT)):
+        driver = SessionDriver(
+            PhaseSession(terms, pace), SessionDependencies(bus, send, me, samples.BACKEND), StepTimes()
+        )
+        for event in (SessionOpened(), ChainTimeAdvanced(samples.STARTED_AT)):
             driver.put(event)
         return driver
 
     async def main() -> None:
-        pace = Pace(grace_s=0.0)
+        pace = TimingConfig(grace_s=0.0)
         operators.drivers = {number: opened(number, pace) for number in range(phases)}
-        working = asyncio.create_task(operators.work())
+        working = asyncio.create_task(operators.run_handler())
         if kind is PhaseType.CONDITIONAL:
             for driver in operators.drivers.values():
                 asyncio.get_running_loop().call_later(WATCHED_S, driver.close)

@@ -149,4 +149,4 @@ async def test_what_is_no_condition_is_refused_with_its_reason(when: Any, reason
     async with memory_network(wrong, weights=(1,)) as network:
         execution = await network.execute()
         await refused(network, execution, reason)
-        assert said in network._stand(execution)
+        assert said in network._describe_execution(execution)

@@ -50,7 +50,9 @@ async def test_one_workflow_runs_on_sets_of_both_curves_and_every_tick_has_a_cer
                 assert view is not None
                 table = await network.chain.operator_table(view.operator_set, view.reference_timestamp)
                 assert isinstance(table, EcdsaOperatorTable)
-                said = next(m for m in network._published("PHASES") if isinstance(m, TickCertificate))
+                said = next(
+                    m for m in network._published_messages("PHASES") if isinstance(m, TickCertificate)
+                )
                 scope = TickScope(said.slot, view.inputs_hash, table, view.consensus_threshold)
             made = certificate(one, scope, network.ledger.home.backend)
             assert isinstance(made, EcdsaCertificate)

@@ -10,13 +10,13 @@ from functools import cache
 import pytest
 from simulation.fault_points import FaultPoint, FaultPointSweep
 
-from hourglass.devtools.simulator.crashes import AGENT_STEPS, AGGREGATOR_STEPS, CrashPoint
+from hourglass.devtools.simulator.crashes import AGENT_CRASH_POINTS, AGGREGATOR_CRASH_POINTS, CrashPoint
 
 AGENT, AGGREGATORS = "agent 0", ("aggregator 0", "aggregator 1")
 WORKFLOWS = {0: "five types", 1: "agree then act", 2: "two curves", 3: "update then validate"}
 """By the seed that chooses it."""
-STOPS = [(AGENT, step) for step in AGENT_STEPS] + [
-    (name, step) for name in AGGREGATORS for step in AGGREGATOR_STEPS
+STOPS = [(AGENT, step) for step in AGENT_CRASH_POINTS] + [
+    (name, step) for name in AGGREGATORS for step in AGGREGATOR_CRASH_POINTS
 ]
 each_stop = pytest.mark.parametrize(
     ("node", "step"), STOPS, ids=[f"{node}-{step.name}" for node, step in STOPS]
@@ -76,7 +76,7 @@ def test_an_aggregator_that_dies_at_any_sending_starts_what_is_due_once(name: st
 
 @pytest.mark.parametrize("seed", WORKFLOWS, ids=WORKFLOWS.get)
 def test_the_walk_comes_to_every_kind_of_point(seed: int) -> None:
-    assert set(passages(seed)) >= {(AGENT, step) for step in AGENT_STEPS}
+    assert set(passages(seed)) >= {(AGENT, step) for step in AGENT_CRASH_POINTS}
     # One aggregator may submit everything: the other one's turn never comes.
-    for step in AGGREGATOR_STEPS:
+    for step in AGGREGATOR_CRASH_POINTS:
         assert any(passages(seed)[name, step] for name in AGGREGATORS)

@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.metrics import METRICS as AGENT_METRICS
 from agent.node import AgentNode
-from aggregator.metrics import ENOUGH
+from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass import Context, Workflow
 from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
 from hourglass.monitoring import probe as probe_file
@@ -122,7 +122,7 @@ async def test_a_node_cut_off_from_the_bus_says_so_and_need_not_be_started_again
 async def test_nodes_tell_prometheus_every_metric_that_is_documented(network: MemoryNetwork) -> None:
     GATE.may_end.set()
     # By the end of one more the aggregator has surely seen the others'.
-    for _ in range(ENOUGH + 1):
+    for _ in range(MIN_PHASE_SAMPLES + 1):
         await network.result(await network.execute(), answer)
     for port, metrics in zip(ports(network), (AGENT_METRICS, AGGREGATOR_METRICS), strict=True):
         told = {family.name: family for family in await families(port)}
@@ -160,13 +160,16 @@ async def test_what_a_phase_was_is_counted(network: MemoryNetwork) -> None:
 async def test_who_signs_is_told_once_there_are_enough_phases_to_judge_by(network: MemoryNetwork) -> None:
     GATE.may_end.set()
     _, aggregator = ports(network)
-    for _ in range(ENOUGH):
+    for _ in range(MIN_PHASE_SAMPLES):
         assert PARTICIPATION not in {
             sample.name for one in await families(aggregator) for sample in one.samples
         }
         await network.result(await network.execute(), answer)
     async with asyncio.timeout(10 * PATIENCE):
-        while await value(aggregator, "hourglass_aggregator_phases_total", outcome="decided") < ENOUGH:
+        while (
+            await value(aggregator, "hourglass_aggregator_phases_total", outcome="decided")
+            < MIN_PHASE_SAMPLES
+        ):
             await asyncio.sleep(0.01)
     assert {await value(aggregator, PARTICIPATION, operator=str(who)) for who in network.operators} == {1}
 
@@ -174,7 +177,7 @@ async def test_who_signs_is_told_once_there_are_enough_phases_to_judge_by(networ
 async def test_who_is_silent_is_seen_also_where_nothing_is_decided_without_it(network: MemoryNetwork) -> None:
     GATE.may_end.set()
     network.agents[4].cancel()
-    executions = [await network.execute() for _ in range(ENOUGH)]
+    executions = [await network.execute() for _ in range(MIN_PHASE_SAMPLES)]
     _, aggregator = ports(network)
 
     async with asyncio.timeout(20 * PATIENCE):
@@ -188,7 +191,10 @@ async def test_who_is_silent_is_seen_also_where_nothing_is_decided_without_it(ne
         while not await value(aggregator, "hourglass_aggregator_phases_at_risk"):
             await asyncio.sleep(0.05)
         network.ledger.advance(60)
-        while await value(aggregator, "hourglass_aggregator_phases_total", outcome="undecided") < ENOUGH:
+        while (
+            await value(aggregator, "hourglass_aggregator_phases_total", outcome="undecided")
+            < MIN_PHASE_SAMPLES
+        ):
             await asyncio.sleep(0.05)
     shares = [await value(aggregator, PARTICIPATION, operator=str(who)) for who in network.operators]
     assert shares == [1, 1, 1, 1, 0]
@@ -198,7 +204,7 @@ async def test_a_phase_is_at_risk_as_soon_as_somebody_it_needs_takes_longer_than
     network: MemoryNetwork,
 ) -> None:
     GATE.may_end.set()
-    for _ in range(ENOUGH):
+    for _ in range(MIN_PHASE_SAMPLES):
         await network.result(await network.execute(), answer)
     _, aggregator = ports(network)
     assert await value(aggregator, "hourglass_aggregator_phases_at_risk") == 0

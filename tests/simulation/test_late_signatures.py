@@ -41,8 +41,8 @@ def missing_in_certificate(made: MemoryNetwork) -> int:
 @pytest.fixture(autouse=True)
 def by_gas_price(monkeypatch: pytest.MonkeyPatch) -> None:
     """Aggregators wait as they do by default, with turns that leave a slow machine enough time."""
-    monkeypatch.delitem(memory_nodes.PACE, "grace_s")
-    monkeypatch.setitem(memory_nodes.PACE, "turn_s", 80.0)
+    monkeypatch.delitem(memory_nodes.FAST_TIMING_CONFIG, "grace_s")
+    monkeypatch.setitem(memory_nodes.FAST_TIMING_CONFIG, "turn_s", 80.0)
 
 
 async def test_where_gas_is_dear_a_late_signature_is_in_the_certificate() -> None:

@@ -21,7 +21,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import Faults
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.memory_nodes import PACE
+from hourglass.testing.memory_nodes import FAST_TIMING_CONFIG
 from hourglass.testing.network import memory_network
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.events import LoggedEvent, PhaseStarted
@@ -110,10 +110,10 @@ async def completes_without_the_start_of(phase: Phase[int], monkeypatch: pytest.
 async def test_events_that_an_endpoint_leaves_out_are_read_again_once_the_contract_contradicts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(watcher, "READ_TWICE", 10_000)
-    monkeypatch.setattr(phases, "MISSED_S", 0.5)
+    monkeypatch.setattr(watcher, "REREAD_BLOCKS", 10_000)
+    monkeypatch.setattr(phases, "MISSING_EVENT_TIMEOUT_S", 0.5)
     # Else half a minute goes by in which it may be by what is in the pool that the contract refuses.
-    monkeypatch.setattr(NonceTracker, "defers", lambda *_: False)
+    monkeypatch.setattr(NonceTracker, "should_defer", lambda *_: False)
     await completes_without_the_start_of(total, monkeypatch)
 
 
@@ -226,7 +226,7 @@ async def test_a_phase_whose_operator_table_nobody_can_read_is_ended_by_one_aggr
             tried.setdefault(call, set()).add(sender)
         return await estimate_gas(chain, call, sender, after_pool)
 
-    monkeypatch.setitem(PACE, "turn_s", 5.0)
+    monkeypatch.setitem(FAST_TIMING_CONFIG, "turn_s", 5.0)
     async with memory_network(HONEST, aggregators=3) as network:
         monkeypatch.setattr(MemoryChain, "operator_table", unreadable)
         monkeypatch.setattr(MemoryChain, "estimate_gas", noted)
@@ -281,7 +281,7 @@ async def test_a_phase_that_a_reorg_starts_at_another_time_is_worked_by_that_tim
 async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_open(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(turns, "LIST_EVERY_S", 0.1)
+    monkeypatch.setattr(turns, "ALLOWLIST_POLL_INTERVAL_S", 0.1)
     may = asyncio.Event()
     workflow = Workflow("slow")
 

@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 
-from hourglass.devtools.simulator.plan import OPPOSING, FaultKind, Plan, schedule
-from hourglass.devtools.simulator.simulate import STORM_S, simulate
+from hourglass.devtools.simulator.plan import ECONOMIC_ATTACKS, FaultKind, Plan, schedule
+from hourglass.devtools.simulator.simulate import MIN_FAULT_PERIOD_S, simulate
 from hourglass.extensions.schedules.contracts.port import NotStarted
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain import delivery_rules
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
 
-OPPONENTS = OPPOSING | {FaultKind.SCHEDULES}
+OPPONENTS = ECONOMIC_ATTACKS | {FaultKind.SCHEDULES}
 
 
 def plan(*kinds: FaultKind) -> Plan:
@@ -25,7 +25,7 @@ def plan(*kinds: FaultKind) -> Plan:
 def test_nobody_gains_at_others_cost(seed: int) -> None:
     outcome = simulate(Plan(4, 2, 4, OPPONENTS), seed)
     assert outcome.ok, outcome.violations
-    assert {one.kind for one in outcome.faults} & OPPOSING
+    assert {one.kind for one in outcome.faults} & ECONOMIC_ATTACKS
 
 
 def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
@@ -36,20 +36,22 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
 
     early = plan(FaultKind.EARLY_START)
     # Once the execution has failed.
-    seed = next(one for one in count() if max(it.force for it in schedule(early, one, STORM_S)) > 0.7)
+    seed = next(
+        one for one in count() if max(it.force for it in schedule(early, one, MIN_FAULT_PERIOD_S)) > 0.7
+    )
     assert simulate(early, seed).ok
-    monkeypatch.setattr(EventRestarts, "prepared", never)
+    monkeypatch.setattr(EventRestarts, "prepare_restart", never)
     assert any("never started an execution for the event" in one for one in simulate(early, seed).violations)
 
 
 def test_a_stranger_s_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(delivery_rules, "_require_own", lambda *_: None)
+    monkeypatch.setattr(delivery_rules, "_check_for_receiver", lambda *_: None)
     violations = simulate(plan(FaultKind.STRANGERS_RESULTS), 1).violations
     assert "A CRE receiver accepted the result of a third party's execution." in violations
 
 
 def test_money_that_the_cover_contract_does_not_hold_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    owe = CoverCall._owe
-    monkeypatch.setattr(CoverCall, "_owe", lambda self, who, wei: owe(self, who, 2 * wei))
+    owe = CoverCall._credit
+    monkeypatch.setattr(CoverCall, "_credit", lambda self, who, wei: owe(self, who, 2 * wei))
     violations = simulate(plan(FaultKind.INSURED_CHEATS), 1).violations
     assert any(one.startswith("The insurance contract holds ") for one in violations)

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from agent.causes import CauseChecks
-from agent.checks import Evidence
+from agent.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind
 from hourglass.devtools.simulator import workloads
 from hourglass.devtools.simulator.adversary import aggregator
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed, kind_of
-from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan, lying_aggregators
-from hourglass.devtools.simulator.simulate import play, simulate, until_ended
+from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan, choose_byzantine_aggregators
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
 from hourglass.workflow.identifiers import OperatorSetId, Round
 from messages.types import Attestation
 
@@ -50,28 +50,28 @@ def variants(signed: Signed) -> Iterator[tuple[str, Signed]]:
 
 
 def test_every_changed_field_of_every_kind_of_signature_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    judge, accepted = Oracle.judge, defaultdict[str, set[str]](set)
+    judge, accepted = Oracle.check_and_record, defaultdict[str, set[str]](set)
 
     def judge_variants(oracle: Oracle, signed: Signed, journal_losses: int) -> None:
         judge(oracle, signed, journal_losses)
         accepted[kind_of(signed)] |= {name for name, false in variants(signed) if oracle.check(false) is None}
 
-    monkeypatch.setattr(Oracle, "judge", judge_variants)
-    monkeypatch.setattr(workloads, "SHARE", 1.0)
+    monkeypatch.setattr(Oracle, "check_and_record", judge_variants)
+    monkeypatch.setattr(workloads, "WORKLOAD_PROBABILITY", 1.0)
     assert simulate(Plan(3, 1, 7, frozenset({FaultKind.WORKLOADS}), other_chain=True), FIVE_TYPES_SECOND).ok
     assert len(accepted) == 8
     assert {kind: names for kind, names in accepted.items() if names} == {}
 
 
 def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    judge, seen = Oracle.judge, list[Signed]()
+    judge, seen = Oracle.check_and_record, list[Signed]()
 
     def record(oracle: Oracle, signed: Signed, journal_losses: int) -> None:
         seen.append(signed)
         judge(oracle, signed, journal_losses)
 
     async def script(world: SimulatedNetwork) -> None:
-        oracle = world.witness.oracle
+        oracle = world.checker.oracle
         for node in world.nodes:
             node.start()
         await asyncio.sleep(10)  # an aggregator that is still starting does not speculate
@@ -83,18 +83,20 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
         assert oracle.check(speculative) == "the execution is not running"
 
         # An operator whose endpoint lags may sign late, but only what certificates have foretold.
-        oracle.excuses[speculative.operator].slow_at = asyncio.get_running_loop().time()
+        oracle.fault_exposure[speculative.operator].slow_at = asyncio.get_running_loop().time()
         assert oracle.check(speculative) is None
-        uninformed = Oracle(oracle.history, frozenset(), oracle.broken, oracle.epoch, excuses=oracle.excuses)
+        uninformed = Oracle(
+            oracle.history, frozenset(), oracle.broken, oracle.epoch, fault_exposure=oracle.fault_exposure
+        )
         assert uninformed.check(speculative) is not None
 
         other = replace(speculative, result=falsified(speculative.result))
-        oracle.judge(other, 0)
+        oracle.check_and_record(other, 0)
         oracle.committed.add(other.operator)
-        oracle.judge(replace(other, slot=other.slot._replace(round=Round(0))), journal_losses=1)
+        oracle.check_and_record(replace(other, slot=other.slot._replace(round=Round(0))), journal_losses=1)
 
-    monkeypatch.setattr(Oracle, "judge", record)
-    same_round, across_rounds = play(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations
+    monkeypatch.setattr(Oracle, "check_and_record", record)
+    same_round, across_rounds = run_scenario(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations
     assert "it has signed another digest in that slot" in same_round
     assert "it has signed another value under the same terms" in across_rounds
 
@@ -104,17 +106,17 @@ def test_agents_that_skip_their_cause_and_clock_checks_are_caught(monkeypatch: p
         return None
 
     monkeypatch.setattr(CauseChecks, "check", accept)
-    monkeypatch.setattr(Evidence, "seconds_until", lambda *_: 0.0)
-    monkeypatch.setattr(workloads, "SHARE", 1.0)
+    monkeypatch.setattr(ChainSnapshot, "seconds_until", lambda *_: 0.0)
+    monkeypatch.setattr(workloads, "WORKLOAD_PROBABILITY", 1.0)
     missing = {
         "its starting event never happened",
         "an upstream execution that the creator did not authorize",
         "the creator did not authorize the stream's starter",
         "the tick is due only in",
     }
-    monkeypatch.setattr(aggregator, "REVISITS", 30.0)
-    monkeypatch.setattr(aggregator, "PASS_S", (0.2, 2.0))
-    for seed in (seed for seed in range(0, 80, 4) if lying_aggregators(WORKLOADS, seed)):
+    monkeypatch.setattr(aggregator, "REPEAT_ATTACK_PROBABILITY", 30.0)
+    monkeypatch.setattr(aggregator, "ATTACK_INTERVAL_RANGE_S", (0.2, 2.0))
+    for seed in (seed for seed in range(0, 80, 4) if choose_byzantine_aggregators(WORKLOADS, seed)):
         violations = "\n".join(simulate(WORKLOADS, seed).violations)
         missing = {rule for rule in missing if rule not in violations}
         if not missing:

@@ -6,7 +6,7 @@ import aiohttp
 
 from hourglass import Context, Workflow
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.extensions.delivery.status_client import ask_report
+from hourglass.extensions.delivery.status_client import fetch_report
 from hourglass.testing.network import memory_network
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
@@ -24,7 +24,7 @@ async def test_only_what_can_be_asked_for_is_looked_up() -> None:
         while not network.aggregator_nodes:
             await asyncio.sleep(0.01)
         url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
-        why = await asyncio.to_thread(ask_report, url, 8_453, RESULT, "")
+        why = await asyncio.to_thread(fetch_report, url, 8_453, RESULT, "")
         assert why == "unknown_name: This aggregator does not serve chain 8453."
         for body in (
             "",

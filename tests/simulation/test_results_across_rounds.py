@@ -8,12 +8,12 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
 from hourglass.devtools.simulator.network import SimulatedNetwork, account
 from hourglass.devtools.simulator.plan import Plan, stakes
-from hourglass.devtools.simulator.simulate import play
+from hourglass.devtools.simulator.simulate import run_scenario
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Attempt, Digest, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation
 
 BLOCK_S = 12
@@ -28,7 +28,7 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(Ledger.publish_table, "__defaults__", (0, BLOCK_S))
     monkeypatch.setattr(world, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(world, "PACE", {})
+    monkeypatch.setattr(world, "AGGREGATOR_TIMING", {})
 
 
 async def start(network: SimulatedNetwork) -> ExecutionId:
@@ -66,7 +66,7 @@ def test_committed_operator_skips_round_0_after_losing_its_speculative_signature
         agent, slot = network.agents[weights.index(min(weights))], first_attempt(execution, 1)
         while not agent.disk.journal.attestations(slot):
             await asyncio.sleep(0.001)
-        assert agent.disk.journal.attestations(slot)[0].slot.round == FIRST_ROUND_AHEAD
+        assert agent.disk.journal.attestations(slot)[0].slot.round == FIRST_SPECULATIVE_ROUND
         (leader,) = (node for node in network.aggregators if node.inner.phases.ahead.executions)
         leader.kill(1_000.0)
         # The other aggregator must wait for the phase to start, and then ask for round 0.
@@ -76,7 +76,7 @@ def test_committed_operator_skips_round_0_after_losing_its_speculative_signature
         await finish(network, execution)
         assert [signed.slot.round for signed in agent.disk.journal.attestations(slot)] == rounds_signed
 
-    assert not play(PLAN, AGREE_THEN_ACT, script).violations
+    assert not run_scenario(PLAN, AGREE_THEN_ACT, script).violations
 
 
 @pytest.mark.parametrize("aggregators", [1, 2])
@@ -91,7 +91,7 @@ def test_coordination_completes_in_its_first_attempt_after_another_speculative_v
         started = phase.started
         for index, agent in enumerate(network.agents):
             withheld = Attestation(
-                slot.in_round(FIRST_ROUND_AHEAD),
+                slot.in_round(FIRST_SPECULATIVE_ROUND),
                 started.operator_set,
                 account(f"operator {index}").address,
                 started.inputs_hash,
@@ -104,7 +104,7 @@ def test_coordination_completes_in_its_first_attempt_after_another_speculative_v
         for agent in network.agents:
             rounds = [signed.slot.round for signed in agent.disk.journal.attestations(slot)]
             assert 0 < rounds[0] <= aggregators
-            assert not agent.disk.journal.may_have(slot._replace(attempt=Attempt(2)))
+            assert not agent.disk.journal.may_contain(slot._replace(attempt=Attempt(2)))
 
     plan = Plan(operators=5, aggregators=aggregators, faults=frozenset())
-    assert not play(plan, AGREE_THEN_ACT, script).violations
+    assert not run_scenario(plan, AGREE_THEN_ACT, script).violations

@@ -38,13 +38,13 @@ async def test_returning_agent_reads_nothing_for_expired_requests_and_signs_open
         agent = network.agent_nodes[network.operators[-1]]
         bus, reader = agent.connections.bus, id(agent.io.reader)
         assert isinstance(bus, MemoryBus)
-        bus.link.hears = False
+        bus.link.can_receive = False
         cancelled, still_open = await network.execute(), await network.execute()
         while not any(execution == cancelled for _, execution in reads):
             await asyncio.sleep(0.01)
         await network.cancel(cancelled)
         await asyncio.sleep(1.5)
-        bus.link.hears = True
+        bus.link.can_receive = True
         assert await network.result(still_open, answer) == 42
         assert reads[reader, still_open] > 0
         assert reads[reader, cancelled] == 0

@@ -7,14 +7,14 @@ import pytest
 
 from hourglass.chain.codec import load_contract
 from hourglass.devtools.simulator import second_chain
-from hourglass.devtools.simulator.plan import ALL, Plan, lying_aggregators
+from hourglass.devtools.simulator.plan import ALL, Plan, choose_byzantine_aggregators
 from hourglass.devtools.simulator.simulate import simulate
 from hourglass.testing.fakes.chain import chain as memory_chain
-from hourglass.testing.fakes.chain.report_rules import report_on
+from hourglass.testing.fakes.chain.report_rules import encode_report
 from hourglass.testing.fakes.chain.rules import ContractState
 
 PLAN = Plan(operators=4, phases=6, other_chain=True)
-LIED_TO = tuple(seed for seed in range(40) if lying_aggregators(PLAN, seed))
+LIED_TO = tuple(seed for seed in range(40) if choose_byzantine_aggregators(PLAN, seed))
 """Seeds in which an aggregator lies."""
 
 
@@ -22,16 +22,16 @@ LIED_TO = tuple(seed for seed in range(40) if lying_aggregators(PLAN, seed))
 def test_every_result_takes_effect_there_once(seed: int) -> None:
     found = simulate(Plan(4, 2, 6, ALL, other_chain=True), seed)
     assert found.violations == ()
-    assert found.counts.elsewhere > 0
+    assert found.counts.delivered_cross_chain > 0
 
 
 def test_operators_who_believed_the_aggregator_would_be_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(state: ContractState, consumers: Mapping[Any, Any], data: bytes) -> bytes:
         """`Reports`, if it did not look at the phase."""
         chain_id, execution, index, _, result = load_contract("Reports").arguments("reportOf", data)
-        return report_on(state, consumers, chain_id, execution, index, result)
+        return encode_report(state, consumers, chain_id, execution, index, result)
 
-    monkeypatch.setattr(memory_chain, "answer_of", believing)
+    monkeypatch.setattr(memory_chain, "call_report_of", believing)
     # They would look at an earlier block, which does not know the execution yet.
     monkeypatch.setattr(second_chain, "CONFIRMATIONS", 0)
     found = simulate(PLAN, LIED_TO[0])

@@ -3,9 +3,9 @@
 import pytest
 
 from aggregator.sources.phases import PhaseSource
-from hourglass.devtools.simulator.network import BLOCK_S, PACE, SimulatedNetwork
+from hourglass.devtools.simulator.network import AGGREGATOR_TIMING, BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan
-from hourglass.devtools.simulator.simulate import play, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, until_ended
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -72,7 +72,7 @@ def test_each_phase_is_worked_by_one_of_two_aggregators() -> None:
         # The first phase of each workflow, and what waits for a condition for long.
         assert len(first & second) < every / 3
 
-    assert not play(PLAN, 2, script).violations
+    assert not run_scenario(PLAN, 2, script).violations
 
 
 def without_the_first_aggregator() -> dict[Phase, int]:
@@ -84,7 +84,7 @@ def without_the_first_aggregator() -> dict[Phase, int]:
         await run_all(world)
         took.update(durations(world))
 
-    assert not play(PLAN, 2, script).violations
+    assert not run_scenario(PLAN, 2, script).violations
     return took
 
 
@@ -92,8 +92,8 @@ def test_a_lost_aggregator_s_phases_complete_as_soon_as_if_both_had_worked_them(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     shared = without_the_first_aggregator()
-    monkeypatch.setattr(PhaseSource, "may_wait", lambda *_: False)
+    monkeypatch.setattr(PhaseSource, "can_defer_to_leader", lambda *_: False)
     at_once = without_the_first_aggregator()
     assert len(shared) > 10
-    assert max(shared.values()) > PACE["turn_s"]  # there were turns to wait for
+    assert max(shared.values()) > AGGREGATOR_TIMING["turn_s"]  # there were turns to wait for
     assert {phase for phase, seconds in shared.items() if seconds > at_once[phase] + BLOCK_S} == set()

@@ -16,7 +16,7 @@ from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 BLOCK_S = 12
 OF_EARLIER_RELEASE = 4
@@ -121,5 +121,9 @@ async def test_phase_that_was_speculated_on_again_is_replayed_in_its_round() -> 
                     ledger.mine(BLOCK_S)
                 await asyncio.sleep(0.05)
         attempts = await replayed(network, execution)
-    assert [attempt.attempt.events.completed.round for attempt in attempts] == [0, 0, FIRST_ROUND_AHEAD + 1]
+    assert [attempt.attempt.events.completed.round for attempt in attempts] == [
+        0,
+        0,
+        FIRST_SPECULATIVE_ROUND + 1,
+    ]
     assert {finding.verdict for attempt in attempts for finding in attempt.findings} == {ReplayVerdict.EXACT}

@@ -7,9 +7,9 @@ import pytest
 from agent.node_io import NodeIO
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, schedule
-from hourglass.devtools.simulator.simulate import play, simulate, until_ended
-from hourglass.extensions.schedules.contracts.events import LoggedSchedules
-from hourglass.extensions.schedules.contracts.port import Happened
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
+from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
+from hourglass.extensions.schedules.contracts.port import EventScan
 from hourglass.workflow.events import PhaseCompleted
 
 CALM = frozenset({FaultKind.SCHEDULES})
@@ -38,9 +38,9 @@ def test_no_phase_is_later_because_of_schedules(seed: int) -> None:
                 assert mined is not None
                 done = [one.event for one in mined.events if isinstance(one.event, PhaseCompleted)]
                 ours = [one for one in done if one.execution_id == which]
-                found.extend(mined.header.timestamp - state.spans[which].started_at for _ in ours)
+                found.extend(mined.header.timestamp - state.execution_periods[which].started_at for _ in ours)
 
-        outcome = play(Plan(operators=4, aggregators=2, phases=1, faults=faults), seed, one_execution)
+        outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=faults), seed, one_execution)
         assert outcome.ok, outcome.violations
         return found
 
@@ -49,13 +49,13 @@ def test_no_phase_is_later_because_of_schedules(seed: int) -> None:
 
 
 def test_an_event_that_nobody_looks_for_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    happened = LoggedSchedules.happened
+    happened = LogBasedSchedules.scan_events
 
-    async def all_but_the_first(self: LoggedSchedules, *asked: Any) -> Happened:
+    async def all_but_the_first(self: LogBasedSchedules, *asked: Any) -> EventScan:
         found = await happened(self, *asked)
-        return Happened(found.through, found.occurrences[1:])
+        return EventScan(found.through, found.occurrences[1:])
 
-    monkeypatch.setattr(LoggedSchedules, "happened", all_but_the_first)
+    monkeypatch.setattr(LogBasedSchedules, "scan_events", all_but_the_first)
     (broken,) = simulate(Plan(4, 2, 1, CALM), 1).violations
     assert broken.startswith("A schedule never started an execution for the event 0 of transaction 0x")
 

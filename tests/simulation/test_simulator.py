@@ -17,19 +17,27 @@ from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 from hourglass.devtools.simulator.campaign import (
-    MAX_RUNS,
+    MAX_SHRINK_RUNS,
     CampaignTotals,
     replay_command,
     report,
-    shortened,
     shrink,
+    shrink_failure,
 )
 from hourglass.devtools.simulator.consumers import Consumers
 from hourglass.devtools.simulator.crashes import Disk
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
-from hourglass.devtools.simulator.plan import ALL, NONE, STANDING, FaultKind, InjectedFault, Plan, schedule
-from hourglass.devtools.simulator.simulate import play, simulate, until_ended
+from hourglass.devtools.simulator.plan import (
+    ALL,
+    NONE,
+    PERMANENT_FAULTS,
+    FaultKind,
+    InjectedFault,
+    Plan,
+    schedule,
+)
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
@@ -92,18 +100,18 @@ def test_no_phase_is_later_because_a_consumer_refuses_or_is_not_there(seed: int)
             change(world.consumers)
             which = await world.execute()
             await until_ended(world)
-            began = world.ledger.newest.state.spans[which].started_at
+            began = world.ledger.newest.state.execution_periods[which].started_at
             for number in range(world.ledger.head.number + 1):
                 mined = world.ledger.mined(number)
                 assert mined is not None
                 done = [one for one in mined.events if isinstance(one.event, PhaseCompleted)]
                 found.extend(mined.header.timestamp - began for _ in done)
 
-        assert play(Plan(operators=4, aggregators=2, phases=1, faults=NONE), seed, one_execution).ok
+        assert run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=NONE), seed, one_execution).ok
         return found
 
-    usual = ends(Consumers.mend)
-    for change in (Consumers.refuse, Consumers.vanish):
+    usual = ends(Consumers.restore)
+    for change in (Consumers.start_reverting, Consumers.remove_code):
         for expected, actual in zip(usual, ends(change), strict=True):
             assert abs(expected - actual) <= BLOCK_S, "whether a block was just missed, chance decides"
 
@@ -155,7 +163,7 @@ def test_leaving_a_fault_out_moves_no_other() -> None:
 
 def test_every_kind_of_fault_is_drawn() -> None:
     drawn = {fault.kind for seed in range(200) for fault in schedule(Plan(), seed, 60.0)}
-    assert drawn == ALL - STANDING
+    assert drawn == ALL - PERMANENT_FAULTS
 
 
 # ── Shrinking ─────────────────────────────────────────────────────────────────────────────────────────
@@ -173,26 +181,26 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
         return needed <= set(chosen)
 
     assert set(shrink(sorted(numbers), fails)) == needed
-    assert runs <= MAX_RUNS + 2
+    assert runs <= MAX_SHRINK_RUNS + 2
 
 
 @pytest.mark.timeout(600)
 def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    look = InvariantChecker.look
+    look = InvariantChecker.check_new_blocks
 
     def stricter(self: InvariantChecker) -> None:
         look(self)
         if self.counts.transactions > self.counts.completed:
-            self.broken("a submission came too late")
+            self.report_violation("a submission came too late")
 
-    monkeypatch.setattr(InvariantChecker, "look", stricter)
+    monkeypatch.setattr(InvariantChecker, "check_new_blocks", stricter)
     # Without schedules it is done a hundred times in half the time.
     plan = replace(SMALL, faults=ALL - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
     # The seeds before do nothing that it would mind.
     seed = next(seed for seed in range(10, 200) if not simulate(plan, seed).ok)
-    short = shortened(simulate(plan, seed))
+    short = shrink_failure(simulate(plan, seed))
     assert not short.ok
     assert len(short.faults) < len(schedule(plan, seed, 60.0))
     kinds = ",".join(kind.name.lower() for kind in plan.faults)

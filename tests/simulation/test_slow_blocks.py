@@ -9,16 +9,16 @@ from hourglass.chain.calls import Call
 from hourglass.devtools.simulator import network
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan
-from hourglass.devtools.simulator.simulate import play, simulate, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
 from hourglass.reasons import Reason
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.bus import participation_in
-from hourglass.records.chain import attempt_of
+from hourglass.records.bus import read_participation
+from hourglass.records.chain import read_attempt
 from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_attempt
-from hourglass.records.scores import scores_of
+from hourglass.records.scores import compute_scores
 from hourglass.records.sources import Sources
-from hourglass.records.standings import JudgedAttempt, Standing, judge_all
+from hourglass.records.standings import JudgedAttempt, ParticipationOutcome, judge_all
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -33,7 +33,7 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(Ledger.publish_table, "__defaults__", (0, BLOCK_S))
     monkeypatch.setattr(network, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(network, "PACE", {})
+    monkeypatch.setattr(network, "AGGREGATOR_TIMING", {})
 
 
 def test_of_two_aggregators_one_pays_where_blocks_are_slow_and_the_pool_is_not_shown(
@@ -70,23 +70,26 @@ def test_an_operator_of_an_earlier_release_is_not_blamed_for_what_others_sign_ah
         execution = await world.execute()
         await until_ended(world)
         await log.read()
-        attempts = [await attempt_of(log, one) for one in log.for_executions({execution}).attempts()]
-        said = await participation_in(bus, attempts, log.now)
+        attempts = [await read_attempt(log, one) for one in log.for_executions({execution}).attempts()]
+        said = await read_participation(bus, attempts, log.now)
         # The bus counts from the simulation's beginning.
-        heard = {message: at + world.began * 1_000 for message, at in said.items()}
+        heard = {message: at + world.started_at * 1_000 for message, at in said.items()}
         judged.extend(zip(attempts, judge_all(attempts, heard, bytes), strict=True))
         explained.extend([await explain_attempt(Sources(bus=bus), one) for one in attempts])
 
     judged: list[tuple[PhaseAttempt, JudgedAttempt]] = []
     explained: list[Explanation] = []
     make_earlier(monkeypatch, unable)
-    assert play(Plan(operators=4, aggregators=1, faults=frozenset()), 1, one_execution).ok
-    assert [attempt.is_certified_ahead for attempt, _ in judged] == [False, not is_needed]
+    assert run_scenario(Plan(operators=4, aggregators=1, faults=frozenset()), 1, one_execution).ok
+    assert [attempt.is_certified_speculatively for attempt, _ in judged] == [False, not is_needed]
     standings = [
         [one.standing for one in found.participations if one.operator in unable] for _, found in judged
     ]
-    assert standings == [[Standing.IN_TIME], [Standing.IN_TIME if is_needed else Standing.AHEAD]]
-    scores = scores_of(one for _, found in judged for one in found.participations)
+    assert standings == [
+        [ParticipationOutcome.IN_TIME],
+        [ParticipationOutcome.IN_TIME if is_needed else ParticipationOutcome.AHEAD],
+    ]
+    scores = compute_scores(one for _, found in judged for one in found.participations)
     assert {one.share_bps for one in scores} == {10_000}
     assert all((one.latency_ms(99) or 0) < 1_000 for one in scores), "nobody is slow who was asked in vain"
     misses = [{one.problem.code for one in told.verdict.misses} for told in explained if told.verdict]

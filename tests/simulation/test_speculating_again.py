@@ -17,8 +17,8 @@ from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.oracle import signatures
 from hourglass.devtools.simulator.plan import Plan, stakes
-from hourglass.devtools.simulator.simulate import play
-from hourglass.devtools.simulator.workflows import ON_BN254, ON_ECDSA, seen_by, true_value
+from hourglass.devtools.simulator.simulate import run_scenario
+from hourglass.devtools.simulator.workflows import ON_BN254, ON_ECDSA, noisy_observation, true_value
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
@@ -36,7 +36,7 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Mine at Ethereum's pace, and let aggregators use their default timing."""
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(world, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(world, "PACE", {})
+    monkeypatch.setattr(world, "AGGREGATOR_TIMING", {})
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def logged(monkeypatch: pytest.MonkeyPatch) -> CapturingLogger:
 def handler_for(kind: str) -> Callable[[Context], Awaitable[int]]:
     async def handler(ctx: Context) -> int:
         await asyncio.sleep(SLOW_S if kind == "slow" else 0)
-        return seen_by(ctx.operator, ctx.payload) if kind == "agree" else true_value(ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload) if kind == "agree" else true_value(ctx.payload)
 
     return handler
 
@@ -65,10 +65,10 @@ def use_sequence(monkeypatch: pytest.MonkeyPatch, kinds: Sequence[str]) -> None:
             earlier.append(workflow.coordination(reduce=stake_weighted_median, **terms)(handler))
         else:
             earlier.append(workflow.immediate(**terms)(handler))
-    compiled = (workflows._compiled(workflow),)
-    monkeypatch.setattr(world, "works", lambda: compiled)
-    monkeypatch.setattr(world, "every_work", lambda: compiled)
-    monkeypatch.setattr(signatures, "READ_S", signatures.READ_S + SLOW_S)
+    compiled = (workflows._compile(workflow),)
+    monkeypatch.setattr(world, "main_workflows", lambda: compiled)
+    monkeypatch.setattr(world, "all_workflows", lambda: compiled)
+    monkeypatch.setattr(signatures, "MAX_READ_TO_SIGN_S", signatures.MAX_READ_TO_SIGN_S + SLOW_S)
     expected = signatures.computed_result
     monkeypatch.setattr(signatures, "computed_result", lambda _name, *rest: expected("measure", *rest))
 
@@ -81,7 +81,7 @@ def simulate(script: Script, seed: int = SEED, aggregators: int = 2) -> None:
         await script(network)
 
     plan = Plan(operators=5, aggregators=aggregators, faults=frozenset())
-    assert not play(plan, seed, started).violations
+    assert not run_scenario(plan, seed, started).violations
 
 
 async def blocks_of(network: SimulatedNetwork, execution: ExecutionId) -> list[int]:
@@ -133,7 +133,7 @@ def test_agents_that_ignore_the_round_of_a_request_cost_no_more_than_a_block_per
     monkeypatch: pytest.MonkeyPatch, earlier: int, expected: list[int]
 ) -> None:
     use_sequence(monkeypatch, ["quick"] * 4)
-    answer = Duty.answer
+    answer = Duty.handle
 
     async def script(network: SimulatedNetwork) -> None:
         (operator_set, _) = world.operator_sets()
@@ -141,12 +141,12 @@ def test_agents_that_ignore_the_round_of_a_request_cost_no_more_than_a_block_per
         lightest = {member.address for member in sorted(members, key=lambda member: member.weights)[:earlier]}
 
         async def as_before(duty: Duty, message: AggregatorMessage) -> None:
-            is_earlier = duty.me.operator in lightest
+            is_earlier = duty.identity.operator in lightest
             if is_earlier and isinstance(message, PhaseRequest):
                 message = replace(message, round=None)
             await answer(duty, message)
 
-        monkeypatch.setattr(Duty, "answer", as_before)
+        monkeypatch.setattr(Duty, "handle", as_before)
         assert await execute_across_a_new_table(network) == expected
         assert await blocks_of(network, await network.execute()) == [1, 1, 1, 1]
 
@@ -155,7 +155,7 @@ def test_agents_that_ignore_the_round_of_a_request_cost_no_more_than_a_block_per
 
 def test_phase_takes_its_own_block_after_the_last_speculative_round(monkeypatch: pytest.MonkeyPatch) -> None:
     use_sequence(monkeypatch, ["quick"] * 4)
-    monkeypatch.setattr(session, "HANDLER_ROUNDS_AHEAD", session.HANDLER_ROUNDS_AHEAD[:1])
+    monkeypatch.setattr(session, "SPECULATIVE_HANDLER_ROUNDS", session.SPECULATIVE_HANDLER_ROUNDS[:1])
 
     async def script(network: SimulatedNetwork) -> None:
         assert await execute_across_a_new_table(network) == [1, 2, 3, 4]
@@ -198,7 +198,7 @@ def test_absent_operator_is_waited_for_once_per_execution(
     monkeypatch: pytest.MonkeyPatch, pace: dict[str, float]
 ) -> None:
     use_sequence(monkeypatch, ["quick"] * 5)
-    monkeypatch.setattr(world, "PACE", pace)
+    monkeypatch.setattr(world, "AGGREGATOR_TIMING", pace)
 
     async def script(network: SimulatedNetwork) -> None:
         weights, loop = stakes(network.plan, SEED), asyncio.get_running_loop()
@@ -206,7 +206,7 @@ def test_absent_operator_is_waited_for_once_per_execution(
         network.ledger.base_fee_wei = 2 * 10**9
         execution = await network.execute()
         started = loop.time()
-        while len(network.witness.signed_ahead) < 4:
+        while len(network.checker.signed_speculatively) < 4:
             await asyncio.sleep(0.1)
         assert 3.0 <= loop.time() - started < 5.0, "one grace period"
         assert await blocks_of(network, execution) == [1, 1, 1, 1, 1]

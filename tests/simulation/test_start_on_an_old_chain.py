@@ -8,8 +8,15 @@ from dataclasses import dataclass
 import pytest
 
 from aggregator.sources.phases import PhaseSource
-from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, aggregator_on
-from hourglass.testing.chain_under_test import FIRST, SECOND, STRANGER, ChainUnderTest, chain_in_memory, phase
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    SECOND,
+    THIRD_PARTY,
+    ChainUnderTest,
+    chain_in_memory,
+    phase,
+)
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import WorkflowDefinition
@@ -41,7 +48,7 @@ class OldChain:
     def whole(self) -> History:
         """What reading everything gives."""
         history = History()
-        for block in self.ledger.held(0, self.ledger.head.number):
+        for block in self.ledger.stored_blocks(0, self.ledger.head.number):
             for one in block.events:
                 history.add(one.block, one.event)
         return history
@@ -53,22 +60,22 @@ async def old_chain() -> AsyncIterator[OldChain]:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
-        workflow = await world.registered(TWO)
+        workflow = await world.register_workflow(TWO)
 
         async def complete(execution: ExecutionId) -> None:
             for index in (FIRST, SECOND):
                 await world.send(await world.submission(execution, index, b"result"))
 
         for _ in range(6):
-            await complete(await world.executed(workflow))
+            await complete(await world.execute(workflow))
             ledger.skip((BLOCKS - 6 * DAY) // 6, BLOCK_S)
-        goes_on = await world.executed(workflow, b"goes on")
+        goes_on = await world.execute(workflow, b"goes on")
         ledger.skip(4 * DAY, BLOCK_S)
-        waits = await world.executed(workflow, b"waits")
+        waits = await world.execute(workflow, b"waits")
         ledger.skip(DAY, BLOCK_S)
         await world.send(await world.submission(goes_on, FIRST, b"after five days"))
         ledger.skip(DAY // 24, BLOCK_S)
-        await complete(await world.executed(workflow, b"just now"))
+        await complete(await world.execute(workflow, b"just now"))
         ledger.skip(DAY // 24, BLOCK_S)
         assert ledger.head.number > 0.99 * BLOCKS
         yield OldChain(world, ledger, workflow, waits, goes_on)
@@ -78,9 +85,9 @@ async def old_chain() -> AsyncIterator[OldChain]:
 def test_a_new_phase_is_worked_at_once_and_then_all_that_was_open_before(most_blocks: int) -> None:
     async def main() -> None:
         async with old_chain() as old:
-            endpoint = CountingChain(old.ledger, most_blocks=most_blocks, latency_s=LATENCY_S)
-            async with aggregator_on(endpoint, STRANGER) as aggregator:
-                new = await old.world.executed(old.workflow, b"new")
+            endpoint = CountingChain(old.ledger, max_block_range=most_blocks, latency_s=LATENCY_S)
+            async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
+                new = await old.world.execute(old.workflow, b"new")
                 async with asyncio.timeout(START_S):
                     await aggregator.until_asked(new, FIRST)
                 assert endpoint.asked.total() <= MOST_REQUESTS
@@ -97,11 +104,11 @@ def test_what_is_known_in_the_end_is_what_a_whole_read_gives() -> None:
     async def main() -> None:
         async with old_chain() as old:
             endpoint = CountingChain(old.ledger)
-            async with aggregator_on(endpoint, STRANGER) as aggregator:
+            async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
                 source = aggregator.node.phases.source
                 assert isinstance(source, PhaseSource)
                 await aggregator.until_asked(old.waits, FIRST)
-                while not source.history.is_whole:
+                while not source.history.is_backfilled:
                     await asyncio.sleep(60)
                 found, expected = source.history, old.whole()
                 assert list(found.executions.items()) == list(expected.executions.items())
@@ -115,8 +122,8 @@ def test_what_is_known_in_the_end_is_what_a_whole_read_gives() -> None:
 def test_a_phase_that_opens_in_an_execution_from_before_the_start_is_worked_at_once() -> None:
     async def main() -> None:
         async with old_chain() as old:
-            endpoint = CountingChain(old.ledger, most_blocks=10, latency_s=LATENCY_S)
-            async with aggregator_on(endpoint, STRANGER) as aggregator:
+            endpoint = CountingChain(old.ledger, max_block_range=10, latency_s=LATENCY_S)
+            async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
                 await old.world.send(await old.world.submission(old.waits, FIRST, b"the first"))
                 async with asyncio.timeout(START_S):
                     await aggregator.until_asked(old.waits, SECOND)

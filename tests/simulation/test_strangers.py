@@ -12,7 +12,7 @@ from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.ledger import BASE_FEE_WEI, GAS_USED
-from hourglass.testing.memory_nodes import PACE
+from hourglass.testing.memory_nodes import FAST_TIMING_CONFIG
 from hourglass.testing.network import memory_network
 from hourglass.testing.node_files import new_account
 from hourglass.workflow.execution import ExecutionStatus
@@ -46,7 +46,7 @@ async def test_a_flood_of_free_executions_is_paid_for_up_to_the_limit_and_the_cr
         for number in range(20):
             execution = await network.execute(b"own %d" % number)
             assert await network.result(execution, echo) == b"own %d" % number
-        await asyncio.sleep(10 * PACE["resubmit_s"])
+        await asyncio.sleep(10 * FAST_TIMING_CONFIG["resubmit_s"])
         executions = network.ledger.newest.state.executions.values()
         free = [one for one in executions if one.initiator == stranger.address]
         served = sum(one.status is ExecutionStatus.COMPLETED for one in free)

@@ -8,7 +8,7 @@ import pytest
 from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, Plan
-from hourglass.devtools.simulator.simulate import play, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, until_ended
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 from hourglass.workflow.events import PhaseCompleted
@@ -28,7 +28,7 @@ def _stream() -> Workflow:
         operator_set=workflows.BN254_SET, threshold="66.67%", timeout=LENGTH_S, interval=1, keep="latest"
     )
     async def stream(ctx: Context) -> int:
-        return workflows.seen_by(ctx.operator, ctx.payload)
+        return workflows.noisy_observation(ctx.operator, ctx.payload)
 
     return workflow
 
@@ -36,9 +36,9 @@ def _stream() -> Workflow:
 @pytest.fixture(autouse=True)
 def only_a_stream(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(workflows, "_five_types", _stream)
-    workflows.works.cache_clear()
+    workflows.main_workflows.cache_clear()
     yield
-    workflows.works.cache_clear()
+    workflows.main_workflows.cache_clear()
 
 
 def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[bytes]:
@@ -60,7 +60,7 @@ def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[by
                 if isinstance(one.event, PhaseCompleted)
             )
 
-    outcome = play(Plan(operators=4, aggregators=2, phases=1, faults=NONE), 0, script)
+    outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=NONE), 0, script)
     assert outcome.ok, outcome.violations
     (latest,) = found
     assert latest.ticks == Tick(TICKS)

@@ -15,7 +15,7 @@ from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import ADMIN, memory_network
 from hourglass.testing.node_files import new_account
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.starting_event import StartingEvent, payload_of
+from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 
 def prices():
@@ -94,7 +94,7 @@ async def test_rejected_requests_leave_nothing_in_an_agent():
         for request in forged:
             await publish(MemoryBus(network.hub), request)
         await until(lambda: sum(agent.refused.values()) == len(forged) and not agent.under_way)
-        assert not any([agent.duties, agent._unconfirmed, agent._tasks_of, agent.io._built_on])
+        assert not any([agent.duties, agent._unconfirmed, agent._tasks_of, agent.io._speculation_bases])
 
 
 async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an_event():
@@ -112,7 +112,7 @@ async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an
     async with memory_network(mixed) as network:
         network.ledger.log(network.operators[0], (bytes(32),), b"")
         (log,) = network.ledger.newest.logs
-        payload = payload_of(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data))
+        payload = encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data))
         sender = TransactionSender(network.chain, new_account())
         started = started_in(await sender.send(ExecuteWorkflow(network.workflow_id, payload)))
         await until(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)

@@ -9,7 +9,7 @@ from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.node import SimulatedNode
 from hourglass.devtools.simulator.plan import NONE, Plan
-from hourglass.devtools.simulator.simulate import play, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.series import Series, decode_series
@@ -26,9 +26,9 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(world, "BLOCK_S", 12.0)
     monkeypatch.setattr(workflows, "INTERVAL_S", 6)
     monkeypatch.setattr(workflows, "TICKS", TICKS)
-    workflows.works.cache_clear()
+    workflows.main_workflows.cache_clear()
     yield
-    workflows.works.cache_clear()
+    workflows.main_workflows.cache_clear()
 
 
 def series_with(clocks: Mapping[str, float], aggregators: int = 2) -> Series[bytes]:
@@ -54,7 +54,7 @@ def series_with(clocks: Mapping[str, float], aggregators: int = 2) -> Series[byt
                 ):
                     found.append(decode_series(event.result))
 
-    outcome = play(Plan(operators=4, aggregators=aggregators, phases=1, faults=NONE), 0, script)
+    outcome = run_scenario(Plan(operators=4, aggregators=aggregators, phases=1, faults=NONE), 0, script)
     assert outcome.ok, outcome.violations
     (series,) = found
     return series

@@ -11,7 +11,7 @@ from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.extension import Core, Extension, Job
-from aggregator.leader_rotation import Progress, Waits
+from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.metrics import GAUGE, define_metric
 from aggregator.work.base import Work
 from hourglass.chain.port import Chain
@@ -21,7 +21,7 @@ from hourglass.workflow.identifiers import ExecutionId
 PAYLOAD_BYTES = define_metric(
     "payload_bytes", GAUGE, "Total payload size of the executions that this node has seen."
 )
-BACKOFF = Waits(first_s=1.0, longest_s=60.0)
+BACKOFF = RetryPolicy(initial_backoff_s=1.0, max_backoff_s=60.0)
 
 
 @dataclass(eq=False)
@@ -29,7 +29,7 @@ class Measurement:
     """An execution whose payload has not been read yet."""
 
     execution_id: ExecutionId
-    progress: Progress
+    progress: RetryState
 
 
 @dataclass(eq=False, kw_only=True)
@@ -43,7 +43,7 @@ class MeasurePayloads(Work[Measurement]):
     def add(self, logged: object) -> None:
         if isinstance(logged, LoggedEvent) and isinstance(logged.event, WorkflowExecutionStarted):
             execution_id = logged.event.execution_id
-            self.pending.setdefault(execution_id, Measurement(execution_id, Progress(self.now, BACKOFF)))
+            self.pending.setdefault(execution_id, Measurement(execution_id, RetryState(self.now, BACKOFF)))
 
     def due(self) -> Iterable[Measurement]:
         return self.pending.values()
@@ -67,7 +67,7 @@ class PayloadSizes(Extension):
         return [self._job]
 
     def metrics(self) -> Iterable[Family]:
-        return [PAYLOAD_BYTES.one(self._job.total_bytes)]
+        return [PAYLOAD_BYTES.with_value(self._job.total_bytes)]
 
     def routes(self) -> Sequence[web.RouteDef]:
         return [web.get("/payloads", self._serve_total)]

@@ -72,7 +72,7 @@ class Rest:
 class Register:
     definition: WorkflowDefinition
     own_source: bool
-    by: Who = Who.ADMIN
+    for_account: Who = Who.ADMIN
     value_wei: int = 0
 
 
@@ -83,7 +83,7 @@ class StoreHashes:
     workflow: int
     """From the newest on."""
     phases: frozenset[int]
-    by: Who
+    for_account: Who
     first: Register | None
     """Then the workflow runs, too: a story would seldom come to all three by itself."""
 
@@ -93,7 +93,7 @@ class Execute:
     workflow: int
     """From the newest on."""
     payload: int = 5
-    by: Who = Who.ADMIN
+    for_account: Who = Who.ADMIN
     value_wei: int = 0
 
 
@@ -113,7 +113,7 @@ class Pull:
 
     phase: int
     data: Data
-    by: Who
+    for_account: Who
     when: When
 
 
@@ -126,7 +126,7 @@ class TimeOut:
 @dataclass(frozen=True, slots=True)
 class Cancel:
     execution: int
-    by: Who
+    for_account: Who
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,7 @@ class Pause:
     """Or its end."""
 
     paused: bool
-    by: Who
+    for_account: Who
     lasts: int
     """So many more actions, then the admin ends it."""
 

@@ -30,7 +30,15 @@ from twins.actions import (
     Who,
 )
 
-from hourglass.testing.chain_under_test import FOREIGN, FOREIGN_AVS, HOME, NO_SET, OTHER, WEIGHTS, phase
+from hourglass.testing.chain_under_test import (
+    FOREIGN_AVS,
+    FOREIGN_SET_ID,
+    MAIN_SET_ID,
+    NO_SET,
+    OTHER_SET_ID,
+    WEIGHTS,
+    phase,
+)
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
     MAX_RESULT_BYTES,
@@ -97,8 +105,8 @@ def options(draw: st.DrawFn, kind: PhaseType) -> dict[str, Any]:
 def phases(draw: st.DrawFn, name: str, after: tuple[int, ...]) -> PhaseDefinition:
     kind = draw(st.sampled_from([*PhaseType, PhaseType.CONDITIONAL, PhaseType.CONDITIONAL]))
     more = draw(options(kind))
-    where = draw(st.sampled_from([HOME, HOME, OTHER, FOREIGN]))
-    if where is FOREIGN:
+    where = draw(st.sampled_from([MAIN_SET_ID, MAIN_SET_ID, OTHER_SET_ID, FOREIGN_SET_ID]))
+    if where is FOREIGN_SET_ID:
         more["avs"] = FOREIGN_AVS
     if kind is PhaseType.CONDITIONAL:
         conditions = [*CONDITIONS, *(result_above(index, 5) for index in after)]
@@ -110,7 +118,7 @@ def phases(draw: st.DrawFn, name: str, after: tuple[int, ...]) -> PhaseDefinitio
         kind=kind,
         operator_set=where.number,
         threshold=draw(st.sampled_from([1, 3_333, 6_666, 6_667, 10_000, *least])),
-        stake=draw(st.sampled_from([0, 0, 1, sum(WEIGHTS)] if where is HOME else [0, 1])),
+        stake=draw(st.sampled_from([0, 0, 1, sum(WEIGHTS)] if where is MAIN_SET_ID else [0, 1])),
         timeout_s=draw(st.sampled_from([SHORT_S, LONG_S])),
         **more,
     )
@@ -233,14 +241,16 @@ timeouts = st.builds(
     numbers,
     st.sampled_from([*[When.AFTER_DEADLINE] * 8, When.SOON, When.AT_DEADLINE, When.AT_THE_END]),
 )
-tables = st.sampled_from([HOME, HOME, OTHER, FOREIGN]).flatmap(
+tables = st.sampled_from([MAIN_SET_ID, MAIN_SET_ID, OTHER_SET_ID, FOREIGN_SET_ID]).flatmap(
     lambda which: st.builds(
         Republish,
         st.just(which),
         st.lists(
-            st.sampled_from([(0, 5), (3, 0), (3, 7)] if which is FOREIGN else [(1,), (30,), (31,), (0,)]),
-            min_size={HOME: 5, OTHER: 1, FOREIGN: 2}[which],
-            max_size={HOME: 5, OTHER: 1, FOREIGN: 2}[which],
+            st.sampled_from(
+                [(0, 5), (3, 0), (3, 7)] if which is FOREIGN_SET_ID else [(1,), (30,), (31,), (0,)]
+            ),
+            min_size={MAIN_SET_ID: 5, OTHER_SET_ID: 1, FOREIGN_SET_ID: 2}[which],
+            max_size={MAIN_SET_ID: 5, OTHER_SET_ID: 1, FOREIGN_SET_ID: 2}[which],
         )
         .filter(lambda rows: any(any(row) for row in rows))
         .map(tuple),

@@ -21,10 +21,10 @@ from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import RevertedError
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import MEMBERS, STRANGER, registrations, rows
+from hourglass.testing.chain_under_test import MEMBERS, THIRD_PARTY, operator_rows, registrations
 from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_log
 from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.workflow.events import WorkflowEvent
@@ -88,7 +88,7 @@ class Pair:
         )
         home = MachineSettings(real.chain_id, real.state_machine, self.deployment.avs, self.admin.address)
         genesis_time = ChainTime(self.head.timestamp - self.head.number)
-        ledger = Ledger(home, (STRANGER.address,), auto_mine=False, genesis_time=genesis_time)
+        ledger = Ledger(home, (THIRD_PARTY.address,), auto_mine=False, genesis_time=genesis_time)
         for _ in range(self.head.number):
             ledger.mine(1)
         self.twin = MemoryChain(ledger)
@@ -102,7 +102,7 @@ class Pair:
         time = ChainTime(self.now + gap_s)
         expected = await self._on_twin(call, account, gap_s)
         data = calldata(self.real.machine, call)
-        output, logs = await self._mined(
+        output, logs = await self._wait_for_receipt(
             time, [(account, str(self.real.state_machine), data, value_of(call))]
         )
         succeeded, bytes_ = output
@@ -128,7 +128,7 @@ class Pair:
             BlockNumber(newest.header.number + 1), b"", newest.header.hash, ChainTime(self.now + gap_s)
         )
         try:
-            self.ledger.simulate(call, account.address, Mined(header, newest.state, NO_NONCES))
+            self.ledger.simulate(call, account.address, MinedBlock(header, newest.state, NO_NONCES))
             refusal = None
         except RevertedError as error:
             refusal = error.error_name, error.detail
@@ -140,16 +140,18 @@ class Pair:
         assert receipt.succeeded == (refusal is None)
         return Answer(refusal, tuple(one.event for one in receipt.events))
 
-    async def rest(self) -> None:
+    async def wait_for_head(self) -> None:
         """Let a second pass, by one block."""
-        await self._mined(ChainTime(self.now + 1), [])
+        await self._wait_for_receipt(ChainTime(self.now + 1), [])
         self.ledger.mine()
 
     async def upgrade(self) -> None:
         """Replace the contract by itself: nothing may change."""
         data = self.real.machine.call("upgradeToAndCall", str(self.deployment.implementation), b"")
         time = ChainTime(self.now + 1)
-        (succeeded, _), _ = await self._mined(time, [(self.admin, str(self.real.state_machine), data, 0)])
+        (succeeded, _), _ = await self._wait_for_receipt(
+            time, [(self.admin, str(self.real.state_machine), data, 0)]
+        )
         assert succeeded
         self.ledger.mine()
 
@@ -163,13 +165,13 @@ class Pair:
             calls.append(self.table.call("setWeights", which, str(member.operator), list(row)))
         calls.append(self.table.call("publishTable", which))
         to = str(self.deployment.operator_table)
-        (succeeded, _), _ = await self._mined(
+        (succeeded, _), _ = await self._wait_for_receipt(
             ChainTime(self.now + 1), [(self.admin, to, data, 0) for data in calls]
         )
         assert succeeded
-        self.ledger.publish_table(operator_set, rows(operator_set, weights), staleness_s)
+        self.ledger.publish_table(operator_set, operator_rows(operator_set, weights), staleness_s)
 
-    async def _mined(
+    async def _wait_for_receipt(
         self, time: ChainTime, calls: Sequence[tuple[Account, str, bytes, int]]
     ) -> tuple[tuple[bool, bytes], list[dict[str, Any]]]:
         """One block of these calls: whether the last succeeded, what it gave back, and its logs."""
@@ -235,7 +237,7 @@ class Pair:
         async with self.session.post(self.anvil.rpc_url, json=requests) as response:
             answers = sorted(json.loads(await response.read()), key=lambda one: one["id"])
         return [
-            machine.answer(function, bytes.fromhex(answer["result"][2:]))[0]
+            machine.decode_result(function, bytes.fromhex(answer["result"][2:]))[0]
             for (function, _), answer in zip(asked, answers, strict=True)
         ]
 
@@ -259,7 +261,7 @@ def _comparable(answer: Answer, call: Call) -> object:
 async def open_pair() -> AsyncIterator[Pair]:
     """Deployed, with a table for each set."""
     async with Anvil.start() as anvil, aiohttp.ClientSession() as session:
-        deployment = await deploy_local(anvil, registrations(), [STRANGER.address])
+        deployment = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         await anvil.request("evm_setAutomine", False)
         await anvil.request("anvil_autoImpersonateAccount", True)
         machine, table = load_contract("WorkflowStateMachine"), load_contract("OperatorTable")

@@ -7,7 +7,7 @@ import pytest
 from agent.metrics import REFUSALS as AGENT_REFUSALS
 from aggregator.metrics import REFUSALS as AGGREGATOR_REFUSALS
 from hourglass.errors import DefinitionError, HourglassError
-from hourglass.monitoring.metrics import Metric, reasons_counted
+from hourglass.monitoring.metrics import Metric, count_by_reason
 from hourglass.reasons import Reason, reason_by_code
 
 ROOT = Path(__file__).parents[2]
@@ -31,7 +31,7 @@ def test_every_reason_is_explained_and_says_what_to_do(reason: Reason) -> None:
 
 @pytest.mark.parametrize("metric", [AGENT_REFUSALS, AGGREGATOR_REFUSALS])
 def test_every_reason_is_counted_under_its_code_and_has_its_section_in_the_docs(metric: Metric) -> None:
-    counted = [sample.labels["reason"] for sample in reasons_counted(metric, {}).samples]
+    counted = [sample.labels["reason"] for sample in count_by_reason(metric, {}).samples]
     assert counted == [reason.code for reason in Reason]
     sections = (ROOT / "docs" / "reasons.md").read_text("utf-8").split("\n## ")[1:]
     assert len(sections) == len(Reason)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.project.contracts import creation_of
-from hourglass.cli.project.new import NAME, templates, write_project
+from hourglass.cli.project.contracts import creation_code
+from hourglass.cli.project.new import NAME_PLACEHOLDER, templates, write_project
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import Address
@@ -19,7 +19,7 @@ def test_a_project_is_complete(template: str, tmp_path: Path) -> None:
     folder = tmp_path / "my-service"
     write_project(folder, template)
     files = [path for path in folder.rglob("*") if path.is_file()]
-    assert not [path for path in files if NAME in path.read_text("utf-8")]
+    assert not [path for path in files if NAME_PLACEHOLDER in path.read_text("utf-8")]
     for module in (["pytest", "-q"], ["ruff", "check"], ["ruff", "format", "--check"]):
         done = subprocess.run(
             [sys.executable, "-m", *module], cwd=folder, capture_output=True, text=True, env=os.environ
@@ -35,7 +35,7 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
     named = {name: Address(bytes(20)) for name in ("creator", "deliveries", *contracts)}
     for contract, *arguments in contracts.values():
         assert (tmp_path / "my-service" / "out" / f"{contract}.sol" / f"{contract}.json").exists()
-        assert creation_of(tmp_path / "my-service", contract, arguments, named)
+        assert creation_code(tmp_path / "my-service", contract, arguments, named)
 
 
 def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: Path) -> None:

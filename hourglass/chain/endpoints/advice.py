@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
@@ -28,7 +28,7 @@ def advised(advise: Advise) -> Iterator[None]:
 class AdvisedRequests:
     """Wraps an RPC connection so that its errors carry the remedies returned by `advise`."""
 
-    rpc: Requests
+    rpc: RpcConnection
     advise: Advise
 
     @property
@@ -37,6 +37,6 @@ class AdvisedRequests:
         return self.rpc.url
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """Send a JSON-RPC request and return its result. Raises the same errors as `Requests.request`."""
+        """Send a JSON-RPC request and return its result. Raises the same errors as `RpcConnection.request`."""
         with advised(self.advise):
             return await self.rpc.request(method, *parameters)

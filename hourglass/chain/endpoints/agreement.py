@@ -30,7 +30,7 @@ class Vote(Generic[V]):
     """The error if the contract call reverted. A revert counts as a vote like any other response."""
 
 
-def decided(
+def tally_votes(
     votes: Sequence[Vote[V]], quorum: int, request_description: str
 ) -> tuple[tuple[Vote[V], ...], tuple[Vote[V], ...]]:
     """Split the votes into those that form the quorum and those that dissent.
@@ -63,39 +63,43 @@ def ballot_for(response: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
     return json.dumps(fields), (response | fields) if isinstance(fields, dict) else fields
 
 
-def voted_logs(logs: Any) -> list[dict[str, Any]]:
+def comparable_logs(logs: Any) -> list[dict[str, Any]]:
     """Return the log fields that endpoints must agree on, which are all the fields that nodes read."""
     if not isinstance(logs, list):
         raise TypeError("expected a list of logs")
     names = "address", "data", "blockHash", "blockNumber", "transactionHash", "logIndex"
-    return [_lower(log, names) | {"topics": [topic.lower() for topic in log["topics"]]} for log in logs]
+    return [
+        _lowercase_fields(log, names) | {"topics": [topic.lower() for topic in log["topics"]]} for log in logs
+    ]
 
 
-def voted_receipt(receipt: Any) -> dict[str, Any]:
+def comparable_receipt(receipt: Any) -> dict[str, Any]:
     """Return the receipt fields that endpoints must agree on.
 
     Rollup fees are excluded because clients differ on them.
     """
     rollup_fee(receipt)  # Raises if the fee fields are malformed, which invalidates the response.
     names = "transactionHash", "blockHash", "blockNumber", "from", "status", "gasUsed", "effectiveGasPrice"
-    return _lower({"effectiveGasPrice": "0x0"} | receipt, names) | {"logs": voted_logs(receipt["logs"])}
+    return _lowercase_fields({"effectiveGasPrice": "0x0"} | receipt, names) | {
+        "logs": comparable_logs(receipt["logs"])
+    }
 
 
 def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
     """Among the receipts that agree with `receipt`, return the one with the (lower) median rollup fee."""
-    ballot, _ = ballot_for(receipt, voted_receipt)
+    ballot, _ = ballot_for(receipt, comparable_receipt)
     if ballot.startswith(MALFORMED):
         return receipt
     agreeing = sorted((vote.answer for vote in votes if vote.ballot == ballot), key=rollup_fee)
     return agreeing[(len(agreeing) - 1) // 2]
 
 
-def voted_header(block: Any) -> dict[str, Any]:
+def comparable_header(block: Any) -> dict[str, Any]:
     """Return the fields that identify a block."""
-    return _lower(block, ("number", "hash", "parentHash", "timestamp"))
+    return _lowercase_fields(block, ("number", "hash", "parentHash", "timestamp"))
 
 
-def voted_simulation(blocks: Any) -> tuple[list[str | None], ...]:
+def comparable_simulation(blocks: Any) -> tuple[list[str | None], ...]:
     """Return each simulated call's return data, or None if it failed. Clients differ in revert data and gas.
 
     Returning a tuple signals to `ballot_for` that the value is only for comparison, so callers get the full response.
@@ -106,5 +110,5 @@ def voted_simulation(blocks: Any) -> tuple[list[str | None], ...]:
     )
 
 
-def _lower(found: Any, names: Sequence[str]) -> dict[str, Any]:
+def _lowercase_fields(found: Any, names: Sequence[str]) -> dict[str, Any]:
     return {name: found[name].lower() for name in names}

@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import aiohttp
 
-JSON = {"Content-Type": "application/json"}
+JSON_HEADERS = {"Content-Type": "application/json"}
 
 
-class HttpAnswer(NamedTuple):
+class HttpResponse(NamedTuple):
     """An endpoint's response to one POST."""
 
     status: int
@@ -45,19 +45,19 @@ class HttpSession:
     _in_flight: int = field(default=0, init=False)
     _is_closed: bool = field(default=False, init=False)
 
-    async def post(self, url: str, data: bytes) -> HttpAnswer:
+    async def post(self, url: str, data: bytes) -> HttpResponse:
         """Send a JSON body. Raises OSError, which includes ServerDisconnectedError and LibraryError."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                headers={**JSON, **self.headers}, timeout=aiohttp.ClientTimeout()
+                headers={**JSON_HEADERS, **self.headers}, timeout=aiohttp.ClientTimeout()
             )
         self._in_flight += 1
         try:
-            with _plain_errors():
+            with _translate_errors():
                 async with self._session.post(url, data=data, allow_redirects=False) as response:
-                    body = await body_of(response, self.max_response_bytes)
+                    body = await read_body(response, self.max_response_bytes)
                     header = response.headers.get
-                    return HttpAnswer(
+                    return HttpResponse(
                         response.status, body, header("Retry-After", ""), header("Location", "")
                     )
         finally:
@@ -74,7 +74,7 @@ class HttpSession:
 
 
 @contextmanager
-def _plain_errors() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     try:
         yield
     except aiohttp.ClientConnectorError as error:
@@ -91,7 +91,7 @@ def _plain_errors() -> Iterator[None]:
         raise LibraryError(type(error).__name__) from None
 
 
-async def body_of(response: aiohttp.ClientResponse, max_bytes: int) -> bytes | None:
+async def read_body(response: aiohttp.ClientResponse, max_bytes: int) -> bytes | None:
     """Read the response body. Stops reading and returns None if the body exceeds the size limit in bytes."""
     body = bytearray()
     async for part in response.content.iter_any():

@@ -10,14 +10,14 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.chain.endpoints.aiohttp_session import HttpAnswer
+from hourglass.chain.endpoints.aiohttp_session import HttpResponse
 from hourglass.chain.loop_time import loop_time
 
-MOST = 32
+MAX_BATCH_SIZE = 32
 """Maximum number of requests in one batch."""
-PAUSE_S = 60.0
+BATCH_COOLDOWN_S = 60.0
 """Seconds for which batching is disabled after an endpoint fails to respond to a batch."""
-QUICK = frozenset(
+BATCHABLE_METHODS = frozenset(
     {
         "eth_chainId",
         "eth_getBalance",
@@ -28,10 +28,10 @@ QUICK = frozenset(
     }
 )
 
-Requested = tuple[Mapping[str, Any], "asyncio.Future[Any]"]
+QueuedRequest = tuple[Mapping[str, Any], "asyncio.Future[Any]"]
 
 
-def is_quick(method: str, parameters: Sequence[Any]) -> bool:
+def is_batchable(method: str, parameters: Sequence[Any]) -> bool:
     """Return True if the request is cheap enough to batch. Simulations and multi-block log queries would delay the
     batch.
     """
@@ -41,32 +41,32 @@ def is_quick(method: str, parameters: Sequence[Any]) -> bool:
         case "eth_getLogs", ({"blockHash": _},):
             return True
         case _:
-            return method in QUICK
+            return method in BATCHABLE_METHODS
 
 
 @dataclass(slots=True)
-class JointRequests:
+class RequestBatcher:
     """Collects the requests made to one endpoint during an event loop iteration, and sends them as a batch."""
 
-    post: Callable[[bytes], Awaitable[HttpAnswer]]
+    post: Callable[[bytes], Awaitable[HttpResponse]]
     timeout_s: float
-    _next: list[Requested] = field(default_factory=list)
+    _queued: list[QueuedRequest] = field(default_factory=list)
     _sending: set["asyncio.Task[None]"] = field(default_factory=set)
-    _again_at: float = 0.0
+    _disabled_until: float = 0.0
 
-    async def ask(self, request: Mapping[str, Any]) -> Any:
+    async def submit(self, request: Mapping[str, Any]) -> Any:
         """Queue a request for the next batch and return its successful JSON-RPC response.
 
         Returns None if the caller must send the request individually: there was nothing to batch it with, the endpoint
         rejected it, or batching failed. Raises TimeoutError if the batch times out.
         """
         loop = asyncio.get_running_loop()
-        if loop.time() < self._again_at:
+        if loop.time() < self._disabled_until:
             return None
-        if not self._next:
+        if not self._queued:
             loop.call_soon(self._send_all)
         future: asyncio.Future[Any] = loop.create_future()
-        self._next.append((request, future))
+        self._queued.append((request, future))
         return await future
 
     def close(self) -> None:
@@ -75,9 +75,9 @@ class JointRequests:
             task.cancel()
 
     def _send_all(self) -> None:
-        requested, self._next = [entry for entry in self._next if not entry[1].done()], []
-        for start in range(0, len(requested), MOST):
-            batch = requested[start : start + MOST]
+        requested, self._queued = [entry for entry in self._queued if not entry[1].done()], []
+        for start in range(0, len(requested), MAX_BATCH_SIZE):
+            batch = requested[start : start + MAX_BATCH_SIZE]
             if len(batch) == 1:
                 batch[0][1].set_result(None)
                 continue
@@ -85,7 +85,7 @@ class JointRequests:
             self._sending.add(task)
             task.add_done_callback(self._sending.discard)
 
-    async def _send(self, batch: Sequence[Requested]) -> None:
+    async def _send(self, batch: Sequence[QueuedRequest]) -> None:
         responses: dict[Any, Any] = {}
         timeout_error: TimeoutError | None = None
         try:
@@ -100,7 +100,7 @@ class JointRequests:
             if not responses:
                 raise ValueError("the batch response contains no results")
         except (OSError, ValueError, LookupError, TypeError, RecursionError) as error:
-            self._again_at = loop_time() + PAUSE_S
+            self._disabled_until = loop_time() + BATCH_COOLDOWN_S
             timeout_error = error if isinstance(error, TimeoutError) else None
         finally:
             for number, (_, future) in enumerate(batch):

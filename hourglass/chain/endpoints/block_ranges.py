@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from hourglass.errors import ChainError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import BlockNumber
 
 FIRST_RANGE = 1_000
@@ -13,9 +13,9 @@ MAX_RANGE = 10_000
 """The usual block range limit of providers' free plans. Some providers allow only 10 blocks."""
 WIDEST_RANGE = 1_000_000
 """The largest block range for sparse events. Endpoints without a range limit search this many blocks in seconds."""
-MANY = 1_000
+MANY_EVENTS = 1_000
 """If a response has at least this many events, the next range does not exceed MAX_RANGE."""
-TRY_AGAIN = 64
+SUCCESSES_BEFORE_PROBE = 64
 """Number of successful requests after which a larger range is retried; doubled each time. An earlier rejection may have
 been caused by the number of events and not by the range.
 """
@@ -27,57 +27,59 @@ class RangeSize:
 
     blocks: int = FIRST_RANGE
     """Number of blocks in the next range."""
-    most: int = MAX_RANGE
+    max_blocks: int = MAX_RANGE
     """The largest range size to try."""
-    _given: int = 0
+    _last_accepted: int = 0
     """The size of the last range that succeeded."""
-    _refused: int = MAX_RANGE + 1
+    _smallest_rejected: int = MAX_RANGE + 1
     """The smallest range size that the endpoint rejected."""
     _limit: int = 0
     """The range limit that was found before the last retry of a larger range."""
-    _answers: int = 0
-    _try_again: int = TRY_AGAIN
+    _successes: int = 0
+    _probe_after: int = SUCCESSES_BEFORE_PROBE
 
-    def answered(self, events: int = 0) -> None:
+    def record_success(self, events: int = 0) -> None:
         """Record a successful request and grow the range, unless that size was rejected or the response had many
         events.
         """
-        self._given = self.blocks
-        if self.blocks >= MAX_RANGE and self.most > MAX_RANGE:
-            self.blocks = min(2 * self.blocks, self.most) if events < MANY else MAX_RANGE
+        self._last_accepted = self.blocks
+        if self.blocks >= MAX_RANGE and self.max_blocks > MAX_RANGE:
+            self.blocks = min(2 * self.blocks, self.max_blocks) if events < MANY_EVENTS else MAX_RANGE
             return
-        self._answers += 1
-        if self._answers >= self._try_again:
-            self._answers, self._try_again = 0, 2 * self._try_again
-            self._limit, self._refused = self.blocks, MAX_RANGE + 1
-        between = MAX_RANGE if self._refused > MAX_RANGE else (self.blocks + self._refused) // 2
+        self._successes += 1
+        if self._successes >= self._probe_after:
+            self._successes, self._probe_after = 0, 2 * self._probe_after
+            self._limit, self._smallest_rejected = self.blocks, MAX_RANGE + 1
+        between = (
+            MAX_RANGE if self._smallest_rejected > MAX_RANGE else (self.blocks + self._smallest_rejected) // 2
+        )
         self.blocks = min(2 * self.blocks, between)
 
-    def refused(self) -> None:
+    def record_rejection(self) -> None:
         """Record that the endpoint rejected the range, and shrink the range."""
         if self.blocks > MAX_RANGE:
-            self._grow_no_more()
+            self._cap_range()
             return
-        self._refused = self.blocks
-        if self._given >= self.blocks:
-            self._given = 0
-        self.blocks = self._given or max(1, self.blocks // 4)
-        if self._given and self._given == self._limit:
-            self._refused = self._limit + 1
+        self._smallest_rejected = self.blocks
+        if self._last_accepted >= self.blocks:
+            self._last_accepted = 0
+        self.blocks = self._last_accepted or max(1, self.blocks // 4)
+        if self._last_accepted and self._last_accepted == self._limit:
+            self._smallest_rejected = self._limit + 1
 
-    def failed(self) -> None:
+    def record_failure(self) -> None:
         """Record that the endpoint did not respond, possibly because of a timeout, and shrink the range."""
         if self.blocks > MAX_RANGE:
-            self._grow_no_more()
+            self._cap_range()
             return
         self.blocks = max(1, self.blocks // 4)
 
-    def _grow_no_more(self) -> None:
+    def _cap_range(self) -> None:
         """Cap the range after one failure above MAX_RANGE. The range is already large, so the exact limit is not worth
         finding.
         """
-        smaller = self._given if self._given < self.blocks else self.blocks // 4
-        self.blocks = self.most = max(MAX_RANGE, smaller)
+        smaller = self._last_accepted if self._last_accepted < self.blocks else self.blocks // 4
+        self.blocks = self.max_blocks = max(MAX_RANGE, smaller)
 
 
 def wide_ranges() -> RangeSize:
@@ -90,7 +92,7 @@ Read = Callable[[BlockNumber, BlockNumber], Awaitable[T]]
 """A function that reads a block range, given its first and last block."""
 
 
-async def in_ranges(
+async def read_in_ranges(
     read: Read[T],
     first: BlockNumber,
     last: BlockNumber,
@@ -112,13 +114,13 @@ async def in_ranges(
         except ChainError as error:
             if error.reason is Reason.ENDPOINT_REFUSED and size.blocks > 1:
                 # Endpoints word their range limits in many ways, so treat any rejection as a range limit.
-                size.refused()
-            elif error.reason in UNANSWERED and size.blocks > FIRST_RANGE:
+                size.record_rejection()
+            elif error.reason in RETRYABLE_RPC_REASONS and size.blocks > FIRST_RANGE:
                 # A large range may time out. If the endpoint is down instead, the smaller ranges will fail too.
-                size.failed()
+                size.record_failure()
             else:
                 raise
             continue
-        size.answered(len(found) if isinstance(found, Sized) else 0)
+        size.record_success(len(found) if isinstance(found, Sized) else 0)
         yield start, found
         first, last = (first, BlockNumber(start - 1)) if newest_first else (BlockNumber(end + 1), last)

@@ -10,36 +10,42 @@ from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 from hourglass.chain.endpoints.aiohttp_session import (
-    HttpAnswer,
+    HttpResponse,
     HttpSession,
     LibraryError,
     ServerDisconnectedError,
 )
-from hourglass.chain.endpoints.batch_requests import JointRequests, is_quick
+from hourglass.chain.endpoints.batch_requests import RequestBatcher, is_batchable
 from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
-from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, answered, refusal_of, seconds_in
-from hourglass.chain.endpoints.urls import masked, said_by
+from hourglass.chain.endpoints.rpc import (
+    RateLimitedError,
+    RpcRefusedError,
+    exception_for_rpc_error,
+    parse_retry_after,
+    require_result,
+)
+from hourglass.chain.endpoints.urls import masked, redact_secrets
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import truncate
 
 REQUEST_ID = 1
 """A constant JSON-RPC request ID is enough, because each in-flight request has its own connection."""
-MAX_ANSWER_BYTES = 64 * 1024 * 1024
+MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 """Maximum response size. Only log queries over many blocks can reach it, and those are retried with smaller ranges."""
-FIRST_REDIRECT, FIRST_OF_SERVERS = 300, 500
+FIRST_REDIRECT, FIRST_SERVER_ERROR = 300, 500
 REDIRECTS = frozenset({301, 302, 307, 308})
 """Redirect statuses that are followed by repeating the POST. HTTP clients normally switch to GET after 301 and 302,
 which RPC endpoints do not accept.
 """
 MAX_REDIRECTS = 5
-WHO_ASKS = frozenset({401, 402, 403, TOO_MANY_REQUESTS})
+ACCESS_DENIED_STATUSES = frozenset({401, 402, 403, TOO_MANY_REQUESTS})
 """HTTP statuses for a rejected or rate-limited API key. Other statuses below 500 concern the request itself: providers
 reject an `eth_getLogs` range that is too large with 400 or 413 and a JSON-RPC error.
 """
-MAX_WORDS = 300
+MAX_MESSAGE_CHARS = 300
 """Maximum number of characters shown from a provider's error message."""
-ABOUT_THE_QUESTION = frozenset({-32601, -32602})
+REQUEST_ERROR_CODES = frozenset({-32601, -32602})
 """JSON-RPC error codes for an unknown method and for invalid parameters. With HTTP 403, they mean that the provider's
 plan excludes this method or block range, while other requests still work.
 """
@@ -52,13 +58,13 @@ class Rpc:
     url: str
     timeout_s: float
     session: HttpSession
-    _joint: JointRequests | None = field(default=None, init=False, repr=False)
+    _batcher: RequestBatcher | None = field(default=None, init=False, repr=False)
 
     def __post_init__(self) -> None:
         # Hosted providers limit batches, so only endpoints without TLS or credentials receive them.
         parts = urlsplit(self.url)
         if parts.scheme == "http" and not (parts.username or parts.password):
-            self._joint = JointRequests(partial(self.session.post, self.url), self.timeout_s)
+            self._batcher = RequestBatcher(partial(self.session.post, self.url), self.timeout_s)
 
     async def request(self, method: str, *parameters: Any) -> Any:
         """Send a JSON-RPC request and return its result.
@@ -67,17 +73,17 @@ class Rpc:
         """
         payload = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
         try:
-            if self._joint is not None and is_quick(method, parameters):
-                batched = await self._joint.ask(payload)
+            if self._batcher is not None and is_batchable(method, parameters):
+                batched = await self._batcher.submit(payload)
                 if batched is not None:
-                    return answered(method, batched["result"])
+                    return require_result(method, batched["result"])
             async with asyncio.timeout(self.timeout_s):
                 http_response = await self._post(method, json.dumps(payload).encode("ascii"))
             if http_response.body is None:
-                raise RpcRefusedError({"message": f"the response is longer than {MAX_ANSWER_BYTES} bytes"})
+                raise RpcRefusedError({"message": f"the response is longer than {MAX_RESPONSE_BYTES} bytes"})
             is_error = http_response.status >= FIRST_REDIRECT
             response = (
-                _refusal_in(http_response.status, http_response.body)
+                _extract_rpc_error(http_response.status, http_response.body)
                 if is_error
                 else json.loads(http_response.body)
             )
@@ -90,14 +96,16 @@ class Rpc:
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
         match response:
             case {"error": dict(rpc_error)}:
-                raise refusal_of(self.url, method, rpc_error, self.session.headers)
+                raise exception_for_rpc_error(self.url, method, rpc_error, self.session.headers)
             case {"result": result}:
-                return answered(method, result)
+                return require_result(method, result)
             case None if is_error:
-                message = said_by(self.url, _words_in(http_response.body), self.session.headers.values())
+                message = redact_secrets(
+                    self.url, _extract_message(http_response.body), self.session.headers.values()
+                )
                 detail = f"{masked(self.url)}: HTTP {http_response.status} on {method}{message and f': {message}'}."
                 if http_response.status == TOO_MANY_REQUESTS:
-                    raise RateLimitedError(detail, seconds_in(http_response.retry_after))
+                    raise RateLimitedError(detail, parse_retry_after(http_response.retry_after))
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
             case _:
                 detail = f"{masked(self.url)} did not return valid JSON-RPC for {method}."
@@ -105,11 +113,11 @@ class Rpc:
 
     async def close(self) -> None:
         """Close all connections."""
-        if self._joint is not None:
-            self._joint.close()
+        if self._batcher is not None:
+            self._batcher.close()
         await self.session.close()
 
-    async def _post(self, method: str, data: bytes) -> HttpAnswer:
+    async def _post(self, method: str, data: bytes) -> HttpResponse:
         try:
             return await self._post_once(data)
         except ServerDisconnectedError:
@@ -119,7 +127,7 @@ class Rpc:
                 raise
             return await self._post_once(data)
 
-    async def _post_once(self, data: bytes) -> HttpAnswer:
+    async def _post_once(self, data: bytes) -> HttpResponse:
         url = self.url
         for _ in range(MAX_REDIRECTS):
             response = await self.session.post(url, data)
@@ -133,23 +141,23 @@ class Rpc:
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
 
-def _refusal_in(status: int, body: bytes) -> dict[str, Any] | None:
+def _extract_rpc_error(status: int, body: bytes) -> dict[str, Any] | None:
     """Extract the JSON-RPC error from an HTTP error body. Returns None unless the error concerns the request itself."""
-    is_access_or_server_error = status in WHO_ASKS or status >= FIRST_OF_SERVERS
+    is_access_or_server_error = status in ACCESS_DENIED_STATUSES or status >= FIRST_SERVER_ERROR
     try:
         response = json.loads(body)
     except (ValueError, RecursionError):
         return None
     match response:
         case {"error": dict(rpc_error)} if (
-            not is_access_or_server_error or rpc_error.get("code") in ABOUT_THE_QUESTION
+            not is_access_or_server_error or rpc_error.get("code") in REQUEST_ERROR_CODES
         ):
             return {"error": rpc_error}
         case _:
             return None
 
 
-def _words_in(body: bytes) -> str:
+def _extract_message(body: bytes) -> str:
     """Extract the provider's message from an HTTP error body. Returns an empty string for HTML or if there is none."""
     try:
         response = json.loads(body)
@@ -163,7 +171,7 @@ def _words_in(body: bytes) -> str:
             | str(message)
         ):
             plain = message.strip().rstrip(".")
-            return "" if plain.startswith("<") else truncate(plain, MAX_WORDS)
+            return "" if plain.startswith("<") else truncate(plain, MAX_MESSAGE_CHARS)
         case _:
             return ""
 
@@ -173,7 +181,7 @@ async def open_rpc(
     url: str, timeout_s: float = 10.0, headers: Mapping[str, str] | None = None
 ) -> AsyncIterator[Rpc]:
     """Open a JSON-RPC client for an HTTP endpoint, and close it on exit."""
-    rpc = Rpc(url, timeout_s, HttpSession(headers or {}, MAX_ANSWER_BYTES))
+    rpc = Rpc(url, timeout_s, HttpSession(headers or {}, MAX_RESPONSE_BYTES))
     try:
         yield rpc
     finally:

@@ -9,83 +9,83 @@ from dataclasses import dataclass
 
 from hourglass.chain import decoding
 from hourglass.chain.endpoints.lag_limit import LagLimit
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
-LEAST_LAG_S = 30.0
+MIN_LAG_S = 30.0
 """A head block up to this age never indicates lag, because clocks drift and rollups pause for a few seconds."""
-PACE_BLOCKS = 1_000
+BLOCK_TIME_SAMPLE_BLOCKS = 1_000
 """Number of blocks over which the average block time is measured."""
-LATE_COUNTS_S = 60.0
+LATE_BLOCK_EXPIRY_S = 60.0
 """Seconds for which a late block counts as lag if no block follows. On an idle chain, the endpoint may have caught up.
 """
-DEVELOPMENT = ("anvil", "hardhat")
+DEVELOPMENT_CLIENTS = ("anvil", "hardhat")
 """Prefixes of the `web3_clientVersion` of development nodes, including nodes that fork a real chain."""
 
 
 @dataclass(slots=True)
-class LateBlocks:
+class BlockDelayTracker:
     """Measures how late one endpoint reports new blocks. Times are Unix timestamps."""
 
     _newest: Block | None = None
     _seen_at: float = 0.0
-    _usual_s: float = float("inf")
+    _clock_offset_s: float = float("inf")
     """The smallest delay observed so far, taken as the offset of the chain's clock."""
     _late_s: float = 0.0
     _late_at: float = float("-inf")
 
-    def note(self, newest: Block, now: float) -> None:
+    def record_head(self, newest: Block, now: float) -> None:
         """Record that the endpoint has just reported this block as its head."""
         if self._newest is not None and newest.hash != self._newest.hash:
             # The delay is how long the block had existed when the endpoint last reported the previous head.
             missing_s = max(0.0, self._seen_at - newest.timestamp)
-            self._usual_s = min(self._usual_s, missing_s)
-            self._late_s, self._late_at = missing_s - self._usual_s, now
+            self._clock_offset_s = min(self._clock_offset_s, missing_s)
+            self._late_s, self._late_at = missing_s - self._clock_offset_s, now
         self._newest, self._seen_at = newest, now
 
     def late_s(self, now: float) -> float:
         """Return a lower bound on how late the most recent block was reported, or 0 if that measurement has expired."""
-        return self._late_s if now - self._late_at < LATE_COUNTS_S else 0.0
+        return self._late_s if now - self._late_at < LATE_BLOCK_EXPIRY_S else 0.0
 
 
 async def check_lag(
-    rpc: Requests, newest: Block, now: float, max_lag: LagLimit, late: LateBlocks | None = None
+    rpc: RpcConnection, newest: Block, now: float, max_lag: LagLimit, late: BlockDelayTracker | None = None
 ) -> None:
     """Raise ChainError(ENDPOINT_LAGS) if the endpoint's head block is too old.
 
     `late` holds earlier observations of the endpoint. Without it, lag cannot be detected on a development chain.
     """
     age_s = now - newest.timestamp
-    if age_s <= LEAST_LAG_S:
+    if age_s <= MIN_LAG_S:
         return
-    if await is_for_development(rpc):
-        lags = late is not None and late.late_s(now) > LEAST_LAG_S
+    if await is_development_node(rpc):
+        lags = late is not None and late.late_s(now) > MIN_LAG_S
     else:
-        lags = age_s > max_lag.in_seconds(await _pace_s(rpc, newest))
+        lags = age_s > max_lag.in_seconds(await _average_block_time_s(rpc, newest))
     if lags:
         detail = f"{masked(rpc.url)}: the head block, {newest.number}, is {age_s:.0f} s old."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
 
 
-async def is_for_development(rpc: Requests) -> bool:
+async def is_development_node(rpc: RpcConnection) -> bool:
     """Return True if the endpoint is a development node (anvil or Hardhat). Raises ChainError if it is unreachable."""
     try:
         client = await rpc.request("web3_clientVersion")
     except RpcRefusedError:
         return False
-    return str(client).lower().startswith(DEVELOPMENT)
+    return str(client).lower().startswith(DEVELOPMENT_CLIENTS)
 
 
-async def _pace_s(rpc: Requests, newest: Block) -> float:
+async def _average_block_time_s(rpc: RpcConnection, newest: Block) -> float:
     """Return the average block time in seconds, or 0 if the endpoint does not have earlier blocks."""
-    blocks = min(PACE_BLOCKS, newest.number)
+    blocks = min(BLOCK_TIME_SAMPLE_BLOCKS, newest.number)
     try:
         earlier = decoding.block(
             await rpc.request("eth_getBlockByNumber", hex(newest.number - blocks), False)
         )
-    except (RpcRefusedError, *decoding.NOT_UNDERSTOOD):
+    except (RpcRefusedError, *decoding.DECODING_ERRORS):
         return 0.0
     return (newest.timestamp - earlier.timestamp) / max(1, blocks)

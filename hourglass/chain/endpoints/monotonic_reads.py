@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.endpoints.provider_errors import lacks_block
-from hourglass.chain.endpoints.rpc import RateLimitedError, Requests, RpcRefusedError
-from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRefusedError
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import Logger
@@ -20,24 +20,24 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 LATEST, PENDING, RECEIPT = "latest", "pending", "eth_getTransactionReceipt"
-BY_HASH = frozenset({"eth_call", "eth_getBalance"})
-BY_NUMBER = frozenset({"eth_getCode", "eth_estimateGas", "eth_createAccessList"})
+PINNED_BY_HASH = frozenset({"eth_call", "eth_getBalance"})
+PINNED_BY_NUMBER = frozenset({"eth_getCode", "eth_estimateGas", "eth_createAccessList"})
 """Methods that are pinned by block number, because not every endpoint accepts a block hash for them (EIP-1898)."""
-SHARED_S = 0.3
+HEAD_CACHE_S = 0.3
 """Maximum time for which the head block is cached and shared between related reads."""
-SHARED_LOOKS = 2
+HEAD_CACHE_ROUND_TRIPS = 2
 """Maximum cache time of the head block, in RPC round trips. Another program needs more round trips than this to send a
 transaction, so the cache does not hide that transaction.
 """
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 5.0
-FIRST_LOOKS = 3
-TRIES = 3
+INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 5.0
+INITIAL_HEAD_POLLS = 3
+ATTEMPTS_PER_HEAD = 3
 """Number of attempts at one block before the head block is fetched again."""
-LAG_S = 15.0
+MAX_NODE_LAG_S = 15.0
 """Maximum expected lag between the nodes behind one URL. If the head stays lower for longer, the chain is assumed to
 have rolled back.
 """
-PATIENCE_S = 60.0
+RETRY_TIMEOUT_S = 60.0
 """Maximum time for which a request is retried."""
 
 log = Logger()
@@ -55,22 +55,22 @@ class SeenBlock:
 class MonotonicReads:
     """Wraps an RPC connection so that reads never go back to an older block, and rate-limited requests are retried."""
 
-    rpc: Requests
-    bridges_outages: bool = False
+    rpc: RpcConnection
+    retries_outages: bool = False
     """If True, requests are also retried during an outage once a transaction has been sent. Meant for short-lived
     commands.
     """
     _newest: SeenBlock | None = field(default=None, init=False)
     _older_since: float | None = field(default=None, init=False)
     """The time since which every response has reported an older head than the highest block seen."""
-    _looking: RecentRead[SeenBlock] = field(init=False)
+    _head_cache: CachedRead[SeenBlock] = field(init=False)
     _mined: set[str] = field(default_factory=set, init=False)
     """Hashes of the transactions for which a receipt has been returned."""
-    _rests_until: float = field(default=0.0, init=False)
+    _backoff_until: float = field(default=0.0, init=False)
     _has_sent: bool = field(default=False, init=False)
 
     def __post_init__(self) -> None:
-        self._looking = RecentRead(self._look, SHARED_S)
+        self._head_cache = CachedRead(self._fetch_head, HEAD_CACHE_S)
 
     @property
     def url(self) -> str:
@@ -78,60 +78,64 @@ class MonotonicReads:
         return self.rpc.url
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """Send a JSON-RPC request and return its result. Raises the same errors as `Requests.request`."""
+        """Send a JSON-RPC request and return its result. Raises the same errors as `RpcConnection.request`."""
         match parameters:
             case () if method == "eth_blockNumber":
-                return hex((await self._looking.read()).number)
-            case (argument, "latest") if method in BY_HASH:
-                return await self._as_of_newest(
+                return hex((await self._head_cache.read()).number)
+            case (argument, "latest") if method in PINNED_BY_HASH:
+                return await self._request_at_head(
                     lambda newest: (method, argument, {"blockHash": newest.hash, "requireCanonical": True})
                 )
-            case (argument, "latest") if method in BY_NUMBER:
-                return await self._as_of_newest(lambda newest: (method, argument, hex(newest.number)))
+            case (argument, "latest") if method in PINNED_BY_NUMBER:
+                return await self._request_at_head(lambda newest: (method, argument, hex(newest.number)))
             case ("latest", is_full) if method == "eth_getBlockByNumber":
-                found = await self._patiently(method, LATEST, is_full)
-                if self._see(found, "number", "hash"):
+                found = await self._request_with_retries(method, LATEST, is_full)
+                if self._record_head(found, "number", "hash"):
                     return found
-                return await self._as_of_newest(lambda newest: (method, hex(newest.number), is_full))
+                return await self._request_at_head(lambda newest: (method, hex(newest.number), is_full))
             case (tx_hash,) if method == RECEIPT and tx_hash in self._mined:
-                return await self._as_of_newest(lambda _: (method, tx_hash))
-            case (argument, dict() | str() as block) if method in BY_HASH | BY_NUMBER and block != PENDING:
-                return await self._as_of_newest(lambda _: (method, argument, block))
+                return await self._request_at_head(lambda _: (method, tx_hash))
+            case (argument, dict() | str() as block) if (
+                method in PINNED_BY_HASH | PINNED_BY_NUMBER and block != PENDING
+            ):
+                return await self._request_at_head(lambda _: (method, argument, block))
             case _:
-                return await self._patiently(method, *parameters)
+                return await self._request_with_retries(method, *parameters)
 
-    async def _as_of_newest(self, build_request: Callable[[SeenBlock], tuple[Any, ...]]) -> Any:
+    async def _request_at_head(self, build_request: Callable[[SeenBlock], tuple[Any, ...]]) -> Any:
         """Retry a request until a node that has the head block responds.
 
-        Raises the same errors as `Requests.request`.
+        Raises the same errors as `RpcConnection.request`.
         """
-        deadline, backoff = loop_time() + 2 * LAG_S, FIRST_PAUSE_S
+        deadline, backoff = loop_time() + 2 * MAX_NODE_LAG_S, INITIAL_BACKOFF_S
         tries = 0
         while True:
-            if tries % TRIES == 0:
+            if tries % ATTEMPTS_PER_HEAD == 0:
                 # Refresh the head in case of a reorg, but not on every attempt: with two nodes in round-robin, one node
                 # would get all the head requests and the other all the reads.
-                newest = await self._looking.read()
+                newest = await self._head_cache.read()
             try:
-                response = await self._patiently(*build_request(newest))
+                response = await self._request_with_retries(*build_request(newest))
                 if response is not None or loop_time() > deadline:
                     return response
             except RpcRefusedError as error:
                 if error.is_revert or not lacks_block(str(error)) or loop_time() > deadline:
                     raise
             await asyncio.sleep(backoff)
-            backoff, tries = min(2 * backoff, LONGEST_PAUSE_S), tries + 1
+            backoff, tries = min(2 * backoff, MAX_BACKOFF_S), tries + 1
 
-    async def _look(self) -> SeenBlock:
+    async def _fetch_head(self) -> SeenBlock:
         # Poll several times at first, because one node may not have seen an earlier command's transaction yet.
-        for _ in range(1 if self._newest is not None else FIRST_LOOKS):
+        for _ in range(1 if self._newest is not None else INITIAL_HEAD_POLLS):
             began = loop_time()
-            self._see(await self._patiently("eth_getBlockByNumber", LATEST, False), "number", "hash")
-            self._looking.lasts_s = min(SHARED_S, SHARED_LOOKS * (loop_time() - began))
+            self._record_head(
+                await self._request_with_retries("eth_getBlockByNumber", LATEST, False), "number", "hash"
+            )
+            self._head_cache.lasts_s = min(HEAD_CACHE_S, HEAD_CACHE_ROUND_TRIPS * (loop_time() - began))
         assert self._newest is not None
         return self._newest
 
-    def _see(self, response: Any, number: str, block_hash: str) -> bool:
+    def _record_head(self, response: Any, number: str, block_hash: str) -> bool:
         """Record the block in a response, and return True if it is the new head. Raises ChainError if there is no
         block.
         """
@@ -142,35 +146,35 @@ class MonotonicReads:
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
         if self._newest is not None and found.number < self._newest.number:
             self._older_since = self._older_since or loop_time()
-            if loop_time() < self._older_since + LAG_S:
+            if loop_time() < self._older_since + MAX_NODE_LAG_S:
                 return False
         self._newest, self._older_since = found, None
         return True
 
-    async def _patiently(self, method: str, *parameters: Any) -> Any:
+    async def _request_with_retries(self, method: str, *parameters: Any) -> Any:
         """Send a request, retrying with backoff after rate limits and, if enabled, outages. All requests are
         idempotent.
         """
         self._has_sent = self._has_sent or method == "eth_sendRawTransaction"
-        deadline, backoff = loop_time() + PATIENCE_S, FIRST_PAUSE_S
+        deadline, backoff = loop_time() + RETRY_TIMEOUT_S, INITIAL_BACKOFF_S
         while True:
-            while (remaining := self._rests_until - loop_time()) > 0:
+            while (remaining := self._backoff_until - loop_time()) > 0:
                 await asyncio.sleep(remaining)
             try:
                 response = await self.rpc.request(method, *parameters)
                 break
             except ChainError as error:
                 is_down = error.reason is Reason.CHAIN_UNREACHABLE
-                wait, is_retryable = backoff, is_down and self._has_sent and self.bridges_outages
+                wait, is_retryable = backoff, is_down and self._has_sent and self.retries_outages
                 if isinstance(error, RateLimitedError):
                     wait, is_retryable = max(backoff, error.retry_after_s), True
                 if not is_retryable or loop_time() + wait > deadline:
                     raise
                 log.info("the endpoint is asked again", seconds=wait, detail=error.detail)
-                self._rests_until = loop_time() + wait
-                backoff = min(2 * backoff, LONGEST_PAUSE_S)
+                self._backoff_until = loop_time() + wait
+                backoff = min(2 * backoff, MAX_BACKOFF_S)
         if method == RECEIPT and response is not None:
             self._mined.add(parameters[0])
-            self._see(response, "blockNumber", "blockHash")
-            self._looking.forget()
+            self._record_head(response, "blockNumber", "blockHash")
+            self._head_cache.forget()
         return response

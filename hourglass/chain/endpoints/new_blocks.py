@@ -15,13 +15,13 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import BlockNumber
 
-SELDOM_S = 30.0
+FALLBACK_POLL_S = 30.0
 """Polling interval while a subscription is active, as a fallback for missed notifications."""
-SOON_S = 0.05
+MIN_REPOLL_DELAY_S = 0.05
 """Minimum delay before the next read if the active endpoint does not have the announced block yet."""
-DEAF_S = 10.0
+STALL_TIMEOUT_S = 10.0
 """A subscription is renewed after it has lagged behind the chain for this many seconds."""
-FIRST_REST_S, LONGEST_REST_S = 1.0, 30.0
+INITIAL_BACKOFF_S, MAX_BACKOFF_S = 1.0, 30.0
 """Initial and maximum backoff before resubscribing. The backoff doubles after each failure."""
 
 log = Logger()
@@ -31,7 +31,7 @@ Subscription = Callable[[], AsyncGenerator[BlockNumber, None]]
 
 
 @dataclass(slots=True)
-class Heads:
+class HeadNotifier:
     """New-block notifications from the first working subscription. Without a subscription, watchers poll.
 
     The first call to `wait` subscribes, and `close` unsubscribes.
@@ -42,11 +42,11 @@ class Heads:
     """Number of notifications received so far."""
     newest: BlockNumber | None = None
     """The last announced block; None without a subscription."""
-    _told_at: float = 0.0
+    _notified_at: float = 0.0
     _behind_since: float | None = None
-    _news: asyncio.Event = field(default_factory=asyncio.Event)
+    _wake_event: asyncio.Event = field(default_factory=asyncio.Event)
     _listening: asyncio.Task[None] | None = None
-    _limit: asyncio.Timeout | None = None
+    _timeout: asyncio.Timeout | None = None
 
     async def wait(
         self, count: int, seen: BlockNumber, poll_interval_s: float, poll_at: float | None = None
@@ -59,20 +59,20 @@ class Heads:
         if self.subscriptions and self._listening is None:
             self._listening = asyncio.create_task(self._listen())
         now = loop_time()
-        self._notice_deafness(seen, now)
+        self._renew_if_stalled(seen, now)
         if self.count != count:
             return
         if self.newest is None or self.newest < seen:
             # Align poll times, so that watchers share one request.
             until = poll_at or (now // poll_interval_s + 1) * poll_interval_s
         elif self.newest == seen:
-            until = now + max(SELDOM_S, poll_interval_s)
+            until = now + max(FALLBACK_POLL_S, poll_interval_s)
         else:
-            until = now + min(poll_interval_s, max(SOON_S, now - self._told_at))
+            until = now + min(poll_interval_s, max(MIN_REPOLL_DELAY_S, now - self._notified_at))
         if not self.subscriptions:
-            await _until(until)
+            await _sleep_until(until)
             return
-        wake_event = self._news
+        wake_event = self._wake_event
         with suppress(TimeoutError):
             async with asyncio.timeout_at(until):
                 await wake_event.wait()
@@ -83,7 +83,7 @@ class Heads:
             self._listening.cancel()
             await asyncio.gather(self._listening, return_exceptions=True)
 
-    def _notice_deafness(self, seen: BlockNumber, now: float) -> None:
+    def _renew_if_stalled(self, seen: BlockNumber, now: float) -> None:
         """Renew the subscription if it has stalled.
 
         Some endpoints keep the connection open but drop the subscription.
@@ -92,20 +92,20 @@ class Heads:
             self._behind_since = None
         elif self._behind_since is None:
             self._behind_since = now
-        elif now - self._behind_since > DEAF_S and self._limit is not None:
-            self._limit.reschedule(now)
+        elif now - self._behind_since > STALL_TIMEOUT_S and self._timeout is not None:
+            self._timeout.reschedule(now)
 
     async def _listen(self) -> None:
-        backoff, has_warned = FIRST_REST_S, False
+        backoff, has_warned = INITIAL_BACKOFF_S, False
         for subscribe in cycle(self.subscriptions):
             detail = "The endpoint has ended the subscription."
             try:
-                async with asyncio.timeout(None) as self._limit, aclosing(subscribe()) as blocks:
+                async with asyncio.timeout(None) as self._timeout, aclosing(subscribe()) as blocks:
                     async for number in blocks:
                         if self.newest is None:
                             log.info("new blocks are announced", block=number)
-                        backoff, has_warned = FIRST_REST_S, False
-                        self._tell(number)
+                        backoff, has_warned = INITIAL_BACKOFF_S, False
+                        self._notify(number)
             except TimeoutError:
                 detail = "The subscription sends no notifications although there are new blocks."
             except Exception as error:
@@ -113,20 +113,20 @@ class Heads:
                 detail = error.detail if isinstance(error, ChainError) else repr(error)
             if not has_warned:
                 log.warning("polling for new blocks until they are announced again", detail=detail)
-            has_warned, self._limit = True, None
+            has_warned, self._timeout = True, None
             if self.newest is not None:
-                self._tell(None)
+                self._notify(None)
             await asyncio.sleep(backoff)
-            backoff = min(2 * backoff, LONGEST_REST_S)
+            backoff = min(2 * backoff, MAX_BACKOFF_S)
 
-    def _tell(self, newest: BlockNumber | None) -> None:
-        self.newest, self._told_at = newest, loop_time()
+    def _notify(self, newest: BlockNumber | None) -> None:
+        self.newest, self._notified_at = newest, loop_time()
         self.count += 1
-        self._news.set()
-        self._news = asyncio.Event()
+        self._wake_event.set()
+        self._wake_event = asyncio.Event()
 
 
-async def _until(time: float) -> None:
+async def _sleep_until(time: float) -> None:
     """Sleep until the given event loop time. Unlike `asyncio.sleep`, this wakes all watchers at the same moment."""
     loop = asyncio.get_running_loop()
     woken = asyncio.Event()

@@ -6,8 +6,8 @@ from functools import partial
 
 from hourglass.chain.config import ConnectionConfig, EndpointConfig
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.new_blocks import Heads, Subscription
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.new_blocks import HeadNotifier, Subscription
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
@@ -16,7 +16,7 @@ from hourglass.workflow.identifiers import ChainId
 
 
 @asynccontextmanager
-async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIterator[Requests]:
+async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIterator[RpcConnection]:
     """Open one RPC endpoint, and close it on exit.
 
     Raises ConfigError(INVALID_CONFIG) if the endpoint needs web3.py and it is not installed, and
@@ -30,9 +30,9 @@ async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIter
             yield rpc
         return
     require_web3(masked(endpoint.url))
-    from hourglass.chain.endpoints.web3_provider import open_plain
+    from hourglass.chain.endpoints.web3_provider import open_without_middleware
 
-    async with open_plain(endpoint.url, timeout_s, headers) as requests:
+    async with open_without_middleware(endpoint.url, timeout_s, headers) as requests:
         yield requests
 
 
@@ -43,7 +43,7 @@ async def open_endpoints(
     monotonic: bool = False,
     lazy: bool = False,
     votes_on_head: bool = False,
-) -> Requests:
+) -> RpcConnection:
     """Open the connection to a source or destination chain: one endpoint, or several with failover and a quorum.
 
     Args:
@@ -63,17 +63,17 @@ async def open_endpoints(
     ]
     rpc = opened[0]
     if len(opened) > 1:
-        from hourglass.chain.endpoints.pool import Endpoint, Endpoints
+        from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 
-        rpc = pool = Endpoints(
+        rpc = pool = EndpointPool(
             tuple(map(Endpoint, opened)), config.chain_id, config.quorum, config.max_lag, votes_on_head
         )
         if not lazy:
             await pool.check()
-    return MonotonicReads(rpc, bridges_outages=True) if monotonic else rpc
+    return MonotonicReads(rpc, retries_outages=True) if monotonic else rpc
 
 
-async def chain_id_of(rpc: Requests) -> ChainId:
+async def chain_id_of(rpc: RpcConnection) -> ChainId:
     """Return the ID of the chain that an endpoint serves. Raises ChainError."""
     try:
         return ChainId(int(str(await rpc.request("eth_chainId")), 16))
@@ -82,9 +82,9 @@ async def chain_id_of(rpc: Requests) -> ChainId:
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
 
-def heads_of(config: ConnectionConfig) -> Heads:
+def create_head_notifier(config: ConnectionConfig) -> HeadNotifier:
     """Create a notifier for new blocks from the WebSocket and IPC endpoints. Does not connect yet."""
-    return Heads(
+    return HeadNotifier(
         [
             _subscription(endpoint, config.request_timeout_s)
             for endpoint in config.endpoints

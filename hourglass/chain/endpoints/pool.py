@@ -24,35 +24,35 @@ from hourglass.chain.endpoints.agreement import (
     MAX_HEAD_AGE_S,
     Vote,
     ballot_for,
-    decided,
-    voted_header,
-    voted_logs,
-    voted_receipt,
-    voted_simulation,
+    comparable_header,
+    comparable_logs,
+    comparable_receipt,
+    comparable_simulation,
+    tally_votes,
     with_median_fees,
 )
 from hourglass.chain.endpoints.lag_limit import LagLimit
-from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, holds_it_already
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, is_already_known
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 
-FIRST_REST_S = 1.0
-LONGEST_REST_S = 60.0
+INITIAL_BACKOFF_S = 1.0
+MAX_BACKOFF_S = 60.0
 """Maximum time for which an endpoint is marked unhealthy. The time doubles with each consecutive failure."""
-STRAGGLE_S = 1.0
+STRAGGLER_GRACE_S = 1.0
 """Seconds to wait for the remaining endpoints once enough endpoints have responded."""
-COMPARE_S = 15.0
+HEAD_COMPARISON_INTERVAL_S = 15.0
 """Seconds between comparisons of the endpoints' head blocks."""
 STATE_READS = {"eth_call": 2, "eth_getBalance": 2, "eth_getCode": 2, "eth_getStorageAt": 3}
 """Methods that read state, mapped to their parameter counts. The last parameter identifies the block."""
 HASH_DIGITS = len("0x") + 64
 
 T = TypeVar("T")
-Voted = Callable[[Any], Any]
+FieldExtractor = Callable[[Any], Any]
 """A function that extracts the fields of a response on which honest endpoints must agree."""
 
 log = Logger()
@@ -62,11 +62,11 @@ log = Logger()
 class Endpoint:
     """An RPC endpoint in the pool, with its health state."""
 
-    rpc: Requests
-    rests_until: float = 0.0
+    rpc: RpcConnection
+    unhealthy_until: float = 0.0
     failures: int = 0
     """Number of consecutive failures. Concurrent requests that fail count as one failure."""
-    set_aside_at: float = float("-inf")
+    marked_unhealthy_at: float = float("-inf")
     reason: Reason | None = None
     """The reason why the endpoint was marked unhealthy, or None if it is healthy."""
     is_checked: bool = False
@@ -94,8 +94,8 @@ class Head:
 
 
 @dataclass(slots=True)
-class Endpoints:
-    """A pool of RPC endpoints that implements `Requests`. State reads require `quorum` endpoints to agree."""
+class EndpointPool:
+    """A pool of RPC endpoints that implements `RpcConnection`. State reads require `quorum` endpoints to agree."""
 
     members: tuple[Endpoint, ...]
     chain_id: int
@@ -118,7 +118,7 @@ class Endpoints:
 
         Raises ChainError with reason WRONG_CHAIN or CHAIN_UNREACHABLE.
         """
-        outcomes = await asyncio.gather(*map(self._checked, self.members), return_exceptions=True)
+        outcomes = await asyncio.gather(*map(self._check_chain_id, self.members), return_exceptions=True)
         failed = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
         for error in failed:
             if not isinstance(error, ChainError) or error.reason is Reason.WRONG_CHAIN:
@@ -129,57 +129,61 @@ class Endpoints:
     async def request(self, method: str, *parameters: Any) -> Any:
         """Route a JSON-RPC request and return its result.
 
-        Raises the same errors as `Requests.request`, and ChainError(ENDPOINTS_DISAGREE) if no response has a quorum.
+        Raises the same errors as `RpcConnection.request`, and ChainError(ENDPOINTS_DISAGREE) if no response has a quorum.
         """
         match method, parameters:
             case "eth_sendRawTransaction", _:
-                return await self._to_all(method, parameters)
+                return await self._broadcast(method, parameters)
             case _, (*_, block) if self.quorum > 1 and STATE_READS.get(method) == len(parameters):
                 if block == "latest":
-                    return await self._agreed_at_head(partial(_read_at, method, parameters[:-1]), str)
+                    return await self._quorum_read_at_head(partial(_read_at, method, parameters[:-1]), str)
                 if block == "pending":
-                    return await self._in_turn(method, parameters)
-                return await self._agreed_state(method, parameters)
+                    return await self._request_with_failover(method, parameters)
+                return await self._quorum_state(method, parameters)
             case "eth_simulateV1", (simulation, "latest") if self.quorum > 1:
-                return await self._agreed_at_head(partial(_simulation_at, simulation), voted_simulation)
+                return await self._quorum_read_at_head(
+                    partial(_simulation_at, simulation), comparable_simulation
+                )
             case "eth_getTransactionReceipt", _ if self.quorum > 1:
-                return await self._agreed_if_known((method, *parameters), voted_receipt)
+                return await self._quorum_read_or_none((method, *parameters), comparable_receipt)
             case "eth_getBlockByNumber", (str(number), _) if self.quorum > 1 and number.startswith("0x"):
-                return await self._agreed_if_known((method, *parameters), voted_header)
+                return await self._quorum_read_or_none((method, *parameters), comparable_header)
             case "eth_getLogs", ({"topics": _, "toBlock": last},) if self.quorum > 1:
-                return await self._agreed_logs(parameters[0], last)
+                return await self._quorum_logs(parameters[0], last)
             case (("eth_maxPriorityFeePerGas" | "eth_gasPrice"), _) if self.quorum > 1:
-                return await self._middle(method)
+                return await self._median_price(method)
             case "eth_getBlockByNumber", ("finalized", *_) if self.quorum > 1:
-                return await self._agreed_finalized(parameters)
+                return await self._quorum_finalized(parameters)
             case "eth_getBlockByNumber", ("latest", *_):
-                await self._compare()
+                await self._compare_heads()
                 if self.votes_on_head and self.quorum > 1:
-                    return await self._agreed_head(parameters[1:])
-                return await self._in_turn(method, parameters)
+                    return await self._quorum_head(parameters[1:])
+                return await self._request_with_failover(method, parameters)
             case "eth_getLogs", ({"toBlock": block} | {"blockHash": block},):
                 # An endpoint may report no events for blocks that it has not seen yet.
-                return await self._in_turn(method, parameters, must_have=block)
+                return await self._request_with_failover(method, parameters, must_have=block)
             case _:
-                return await self._in_turn(method, parameters)
+                return await self._request_with_failover(method, parameters)
 
     # ── Sequential failover ───────────────────────────────────────────────────────────────────────────
 
-    async def _in_turn(self, method: str, parameters: Sequence[Any], must_have: str | None = None) -> Any:
+    async def _request_with_failover(
+        self, method: str, parameters: Sequence[Any], must_have: str | None = None
+    ) -> Any:
         refused: RpcRefusedError | None = None
         failed: ChainError | None = None
         is_missing = False
-        for endpoint in self._order():
+        for endpoint in self._failover_order():
             try:
                 if must_have is not None:
                     await self._require_block(endpoint, must_have)
-                response = await self._ask(endpoint, method, *parameters)
+                response = await self._query(endpoint, method, *parameters)
                 if response is None and method == "eth_getBlockByNumber":
                     # Some endpoints prune old blocks, or do not have the latest block yet.
                     is_missing = True
                     continue
-                if self._current is not None and not self._is_well(self._current):
-                    self._use(endpoint)
+                if self._current is not None and not self._is_healthy(self._current):
+                    self._activate(endpoint)
                 return response
             except RpcRefusedError as error:
                 if error.is_revert:
@@ -197,40 +201,40 @@ class Endpoints:
         assert failed is not None
         raise failed
 
-    def _order(self) -> list[Endpoint]:
+    def _failover_order(self) -> list[Endpoint]:
         """Return the healthy endpoints, active endpoint first. If none is healthy, return the one whose backoff ends
         first.
         """
-        healthy = [member for member in self.members if self._is_well(member)]
+        healthy = [member for member in self.members if self._is_healthy(member)]
         if not healthy:
-            return [min(self.members, key=lambda member: member.rests_until)]
+            return [min(self.members, key=lambda member: member.unhealthy_until)]
         if self._current not in healthy:
-            self._use(healthy[0])
+            self._activate(healthy[0])
         return sorted(healthy, key=lambda member: member is not self._current)
 
-    def _use(self, endpoint: Endpoint) -> None:
+    def _activate(self, endpoint: Endpoint) -> None:
         self._current = endpoint
         log.info("chain endpoint in use", endpoint=endpoint.name)
 
     async def _require_block(self, endpoint: Endpoint, block: str) -> None:
         """Raise ChainError(ENDPOINT_LAGS) if the endpoint does not have the block with this number or hash."""
         by, shown = ("Hash", block) if len(block) == HASH_DIGITS else ("Number", str(int(block, 16)))
-        if await self._ask(endpoint, f"eth_getBlockBy{by}", block, False) is None:
+        if await self._query(endpoint, f"eth_getBlockBy{by}", block, False) is None:
             raise ChainError(Reason.ENDPOINT_LAGS, f"{endpoint.name} does not have block {shown} yet.")
 
-    async def _ask(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
+    async def _query(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
         """Send a request to one endpoint and update its health. Verifies the endpoint's chain ID on first use."""
         if not endpoint.is_checked or method == "eth_chainId":
-            await self._checked(endpoint)
+            await self._check_chain_id(endpoint)
         if method == "eth_chainId":
-            self._is_back(endpoint)
+            self._mark_healthy(endpoint)
             return hex(self.chain_id)
         try:
             response = await self._request(endpoint, method, *parameters)
         except RpcRefusedError:
-            self._is_back(endpoint)
+            self._mark_healthy(endpoint)
             raise
-        self._is_back(endpoint)
+        self._mark_healthy(endpoint)
         return response
 
     async def _request(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
@@ -239,26 +243,26 @@ class Endpoints:
         try:
             return await endpoint.rpc.request(method, *parameters)
         except ChainError as error:
-            if endpoint.set_aside_at <= sent_at:
-                self._set_aside(endpoint, error.reason, error.detail)
+            if endpoint.marked_unhealthy_at <= sent_at:
+                self._mark_unhealthy(endpoint, error.reason, error.detail)
             raise
 
-    async def _checked(self, endpoint: Endpoint) -> None:
+    async def _check_chain_id(self, endpoint: Endpoint) -> None:
         try:
             found = int(str(await self._request(endpoint, "eth_chainId")), 16)
         except (RpcRefusedError, ValueError) as error:
             detail = f"{endpoint.name} did not return its chain ID: {error}"
-            self._set_aside(endpoint, Reason.CHAIN_UNREACHABLE, detail)
+            self._mark_unhealthy(endpoint, Reason.CHAIN_UNREACHABLE, detail)
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
         endpoint.is_checked = found == self.chain_id
         if not endpoint.is_checked:
             detail = f"{endpoint.name} is chain {found}, not {self.chain_id}."
-            self._set_aside(endpoint, Reason.WRONG_CHAIN, detail)
+            self._mark_unhealthy(endpoint, Reason.WRONG_CHAIN, detail)
             raise ChainError(Reason.WRONG_CHAIN, detail)
 
     # ── Parallel requests ─────────────────────────────────────────────────────────────────────────────
 
-    async def _to_all(self, method: str, parameters: Sequence[Any]) -> Any:
+    async def _broadcast(self, method: str, parameters: Sequence[Any]) -> Any:
         """Broadcast a request to all healthy endpoints and return the first successful response.
 
         Broadcasting protects against an endpoint that drops the transaction. A rejection is raised only if no endpoint
@@ -269,26 +273,28 @@ class Endpoints:
 
         async def fetch(endpoint: Endpoint) -> tuple[Any] | None:
             try:
-                return (await self._ask(endpoint, method, *parameters),)
+                return (await self._query(endpoint, method, *parameters),)
             except RpcRefusedError as error:
                 refusals.append(error)
             except ChainError as error:
                 failures.append(error)
             return None
 
-        for taken in await self._some(self._order(), fetch, enough=1):
+        for taken in await self._query_in_parallel(self._failover_order(), fetch, enough=1):
             return taken[0]
         for refusal in refusals:
-            if holds_it_already(str(refusal)):
+            if is_already_known(str(refusal)):
                 raise refusal
-        unanswered = [error for error in failures if error.reason in UNANSWERED]
+        unanswered = [error for error in failures if error.reason in RETRYABLE_RPC_REASONS]
         raise (unanswered or refusals or failures)[0]
 
-    async def _agreed_at_head(self, request_at: Callable[[Head], tuple[Any, ...]], voted: Voted) -> Any:
+    async def _quorum_read_at_head(
+        self, request_at: Callable[[Head], tuple[Any, ...]], voted: FieldExtractor
+    ) -> Any:
         """Return the quorum's response at the highest block that a quorum shares, even if the endpoints are on two
         forks.
         """
-        heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
+        heads = sorted(await self._heads(self._voters()), key=lambda head: -head.number)
         # Query all endpoints, because others may have received the block since. An endpoint without it does not vote.
         voters = [head.endpoint for head in heads]
         count, refusals = len(heads), list[RpcRefusedError]()
@@ -299,22 +305,22 @@ class Endpoints:
             request = request_at(head)
             votes, refused = await self._votes(voters, partial(self._vote, request, voted=voted))
             if len(votes) >= self.quorum:
-                return self._counted(votes, f"{request[0]} at block {head.number}")
+                return self._resolve_votes(votes, f"{request[0]} at block {head.number}")
             if request[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
                 # Callers have a fallback for endpoints that do not support simulation.
                 raise refused[0]
             count, refusals = len(votes), refusals + refused
-        raise self._too_few(count, refusals)
+        raise self._no_quorum_error(count, refusals)
 
-    async def _agreed_head(self, options: Sequence[Any]) -> Any:
+    async def _quorum_head(self, options: Sequence[Any]) -> Any:
         """Return the highest block that a quorum of endpoints shares."""
-        heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
+        heads = sorted(await self._heads(self._voters()), key=lambda head: -head.number)
         for head in heads[self.quorum - 1 :]:
             if await self._count_agreeing(head, heads) >= self.quorum:
                 request = "eth_getBlockByNumber", hex(head.number), *options
-                if (block := await self._agreed_if_known(request, voted_header)) is not None:
+                if (block := await self._quorum_read_or_none(request, comparable_header)) is not None:
                     return block
-        raise self._too_few(min(len(heads), self.quorum - 1))
+        raise self._no_quorum_error(min(len(heads), self.quorum - 1))
 
     async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
         """Count the endpoints that agree on the block and whose own head is not much newer.
@@ -331,79 +337,83 @@ class Endpoints:
             return True if found is not None and found.block == head.block else None
 
         others = [other.endpoint for other in heads if other.block != head.block]
-        return agreeing + len(await self._some(others, agrees, self.quorum - agreeing))
+        return agreeing + len(await self._query_in_parallel(others, agrees, self.quorum - agreeing))
 
-    async def _agreed_if_known(self, request: tuple[Any, ...], voted: Voted) -> Any:
+    async def _quorum_read_or_none(self, request: tuple[Any, ...], voted: FieldExtractor) -> Any:
         """Return the receipt or block that a quorum agrees on, or None if fewer than a quorum have it.
 
         These need a quorum because agents take starting events from receipts, and read state at the block hash returned
         for a block number.
         """
-        votes = await self._at_least(self.quorum, partial(self._vote, request, voted=voted))
+        votes = await self._collect_at_least(self.quorum, partial(self._vote, request, voted=voted))
         known = [vote for vote in votes if vote.answer is not None]
         if len(known) < self.quorum:
             return None
-        agreed = self._counted(known, f"{request[0]} of {request[1]}")
-        return with_median_fees(agreed, known) if voted is voted_receipt else agreed
+        agreed = self._resolve_votes(known, f"{request[0]} of {request[1]}")
+        return with_median_fees(agreed, known) if voted is comparable_receipt else agreed
 
-    async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
+    async def _quorum_state(self, method: str, parameters: Sequence[Any]) -> Any:
         """Return the quorum's response at the requested block. An endpoint without that block does not vote."""
-        votes = await self._at_least(self.quorum, partial(self._vote, (method, *parameters)))
-        return self._counted(votes, f"{method} at block {parameters[-1]}")
+        votes = await self._collect_at_least(self.quorum, partial(self._vote, (method, *parameters)))
+        return self._resolve_votes(votes, f"{method} at block {parameters[-1]}")
 
-    async def _agreed_logs(self, query: Any, last: str) -> Any:
+    async def _quorum_logs(self, query: Any, last: str) -> Any:
         async def fetch(endpoint: Endpoint) -> Vote[Endpoint]:
             await self._require_block(endpoint, last)
-            found = await self._ask(endpoint, "eth_getLogs", query)
-            return Vote(endpoint, endpoint.name, *ballot_for(found, voted_logs))
+            found = await self._query(endpoint, "eth_getLogs", query)
+            return Vote(endpoint, endpoint.name, *ballot_for(found, comparable_logs))
 
-        votes = await self._at_least(self.quorum, fetch)
-        return self._counted(votes, f"eth_getLogs up to block {int(last, 16)}")
+        votes = await self._collect_at_least(self.quorum, fetch)
+        return self._resolve_votes(votes, f"eth_getLogs up to block {int(last, 16)}")
 
-    async def _agreed_finalized(self, parameters: Sequence[Any]) -> Any:
+    async def _quorum_finalized(self, parameters: Sequence[Any]) -> Any:
         """Return the highest block that a quorum reports as finalized. Only the block numbers are compared."""
 
         async def fetch(endpoint: Endpoint) -> tuple[int, Any] | None:
-            block = await self._ask(endpoint, "eth_getBlockByNumber", *parameters)
+            block = await self._query(endpoint, "eth_getBlockByNumber", *parameters)
             return (int(str(block.get("number")), 16), block) if isinstance(block, dict) else None
 
-        responses: list[Any] = await self._at_least(self.quorum, fetch)
+        responses: list[Any] = await self._collect_at_least(self.quorum, fetch)
         return sorted(responses, key=lambda response: response[0])[-self.quorum][1]
 
-    async def _middle(self, method: str) -> str:
+    async def _median_price(self, method: str) -> str:
         """Return the lower median of the endpoints' gas prices, so that a single endpoint cannot inflate the fee."""
 
         async def fetch(endpoint: Endpoint) -> int:
-            return int(str(await self._ask(endpoint, method)), 16)
+            return int(str(await self._query(endpoint, method)), 16)
 
-        advised = await self._at_least(1, fetch)
+        advised = await self._collect_at_least(1, fetch)
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
-    async def _at_least(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
+    async def _collect_at_least(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
         """Collect at least `count` responses from the voting endpoints.
 
         If there are too few, an endpoint's JSON-RPC error is raised in preference, so the caller can try a smaller
         range.
         """
-        responses, refusals = await self._votes(self._jury(), fetch)
+        responses, refusals = await self._votes(self._voters(), fetch)
         if len(responses) < count:
-            raise refusals[0] if refusals else self._too_few(len(responses))
+            raise refusals[0] if refusals else self._no_quorum_error(len(responses))
         return responses
 
-    def _jury(self) -> list[Endpoint]:
+    def _voters(self) -> list[Endpoint]:
         """Return the endpoints that vote. If too few are healthy, include those that were only unresponsive."""
-        healthy = [member for member in self.members if self._is_well(member)]
+        healthy = [member for member in self.members if self._is_healthy(member)]
         if len(healthy) >= self.quorum:
             return healthy
-        return [member for member in self.members if member in healthy or member.reason in UNANSWERED]
+        return [
+            member for member in self.members if member in healthy or member.reason in RETRYABLE_RPC_REASONS
+        ]
 
-    async def _vote(self, request: tuple[Any, ...], endpoint: Endpoint, voted: Voted = str) -> Vote[Endpoint]:
+    async def _vote(
+        self, request: tuple[Any, ...], endpoint: Endpoint, voted: FieldExtractor = str
+    ) -> Vote[Endpoint]:
         """Return an endpoint's vote, which is either its response or a revert.
 
         Raises RpcRefusedError if the endpoint rejects the request, for example because it lacks the block.
         """
         try:
-            response = await self._ask(endpoint, *request)
+            response = await self._query(endpoint, *request)
         except RpcRefusedError as error:
             if error.is_revert:
                 return Vote(endpoint, endpoint.name, f"revert {error.data.hex()}", None, error)
@@ -426,9 +436,9 @@ class Endpoints:
                     refusals.append(error)
             return None
 
-        return await self._some(endpoints, vote, self.quorum), refusals
+        return await self._query_in_parallel(endpoints, vote, self.quorum), refusals
 
-    async def _some(
+    async def _query_in_parallel(
         self, endpoints: Sequence[Endpoint], fetch: Callable[[Endpoint], Awaitable[T | None]], enough: int
     ) -> list[T]:
         """Query the endpoints in parallel, and return the responses in endpoint order.
@@ -441,10 +451,10 @@ class Endpoints:
             while waiting and sum(task.result() is not None for task in tasks if task.done()) < enough:
                 _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             if waiting:
-                _, waiting = await asyncio.wait(waiting, timeout=STRAGGLE_S)
+                _, waiting = await asyncio.wait(waiting, timeout=STRAGGLER_GRACE_S)
             for task in waiting:
-                detail = f"{tasks[task].name} takes {STRAGGLE_S:g} s longer than the others."
-                self._set_aside(tasks[task], Reason.CHAIN_UNREACHABLE, detail)
+                detail = f"{tasks[task].name} takes {STRAGGLER_GRACE_S:g} s longer than the others."
+                self._mark_unhealthy(tasks[task], Reason.CHAIN_UNREACHABLE, detail)
         finally:
             for task in tasks:
                 task.cancel()
@@ -452,20 +462,20 @@ class Endpoints:
         responses = (task.result() for task in tasks if task not in waiting)
         return [response for response in responses if response is not None]
 
-    def _counted(self, votes: Sequence[Vote[Endpoint]], request_description: str) -> Any:
+    def _resolve_votes(self, votes: Sequence[Vote[Endpoint]], request_description: str) -> Any:
         """Return the quorum's response and mark dissenting endpoints unhealthy. May raise
         ChainError(ENDPOINTS_DISAGREE).
         """
-        agreed, dissenting = decided(votes, self.quorum, request_description)
+        agreed, dissenting = tally_votes(votes, self.quorum, request_description)
         against = " and ".join(vote.name for vote in agreed)
         for vote in dissenting:
             detail = f"{vote.name} against {against}, on {request_description}."
-            self._set_aside(vote.voter, Reason.ENDPOINTS_DISAGREE, detail)
+            self._mark_unhealthy(vote.voter, Reason.ENDPOINTS_DISAGREE, detail)
         if agreed[0].refusal is not None:
             raise agreed[0].refusal
         return agreed[0].answer
 
-    def _too_few(self, count: int, refusals: Sequence[RpcRefusedError] = ()) -> ChainError:
+    def _no_quorum_error(self, count: int, refusals: Sequence[RpcRefusedError] = ()) -> ChainError:
         detail = (
             f"Only {count} of {len(self.members)} endpoints responded for the same block, but {self.quorum} "
             "must agree."
@@ -476,30 +486,30 @@ class Endpoints:
     # ── Health checks ─────────────────────────────────────────────────────────────────────────────────
 
     async def _heads(self, endpoints: Sequence[Endpoint]) -> list[Head]:
-        return await self._some(endpoints, self._head, min(self.quorum, len(endpoints)))
+        return await self._query_in_parallel(endpoints, self._head, min(self.quorum, len(endpoints)))
 
     async def _head(self, endpoint: Endpoint, tag: str = "latest") -> Head | None:
         try:
-            block = await self._ask(endpoint, "eth_getBlockByNumber", tag, False)
+            block = await self._query(endpoint, "eth_getBlockByNumber", tag, False)
             if block is None and tag != "latest":
                 return None
             return Head(endpoint, int(block["number"], 16), str(block["hash"]), int(block["timestamp"], 16))
         except (ChainError, RpcRefusedError):
             return None
         except (LookupError, TypeError, ValueError):
-            self._set_aside(
+            self._mark_unhealthy(
                 endpoint, Reason.CHAIN_UNREACHABLE, f"{endpoint.name} returned no valid head block."
             )
             return None
 
     async def _checked_head(self, endpoint: Endpoint) -> Head | None:
         try:
-            await self._checked(endpoint)
+            await self._check_chain_id(endpoint)
         except ChainError:
             return None
         return await self._head(endpoint)
 
-    async def _compare(self) -> None:
+    async def _compare_heads(self) -> None:
         """Mark endpoints unhealthy if they lag too far or have switched to another chain.
 
         With three or more endpoints, lag is measured against the highest block that a quorum, and at least two
@@ -507,9 +517,9 @@ class Endpoints:
         """
         if loop_time() < self._compare_at:
             return
-        self._compare_at = loop_time() + COMPARE_S
-        healthy = [member for member in self.members if self._is_well(member)]
-        heads = await self._some(healthy, self._checked_head, min(self.quorum, len(healthy)))
+        self._compare_at = loop_time() + HEAD_COMPARISON_INTERVAL_S
+        healthy = [member for member in self.members if self._is_healthy(member)]
+        heads = await self._query_in_parallel(healthy, self._checked_head, min(self.quorum, len(healthy)))
         # If only two endpoints respond, excluding one based on the other's head would break the quorum. A malicious
         # endpoint could repeat that indefinitely.
         if len(heads) < (3 if self.quorum > 1 and len(self.members) > 2 else 2):
@@ -519,30 +529,32 @@ class Endpoints:
         for head in heads:
             if self.max_lag.is_exceeded(newest.number - head.number, newest.timestamp - head.timestamp):
                 detail = f"{head.endpoint.name} is at block {head.number}, others at {newest.number}."
-                self._set_aside(head.endpoint, Reason.ENDPOINT_LAGS, detail)
+                self._mark_unhealthy(head.endpoint, Reason.ENDPOINT_LAGS, detail)
 
-    def _is_well(self, endpoint: Endpoint) -> bool:
-        return endpoint.rests_until <= loop_time()
+    def _is_healthy(self, endpoint: Endpoint) -> bool:
+        return endpoint.unhealthy_until <= loop_time()
 
-    def _set_aside(self, endpoint: Endpoint, reason: Reason, detail: str) -> None:
-        backoff = min(FIRST_REST_S * 2**endpoint.failures, LONGEST_REST_S)
+    def _mark_unhealthy(self, endpoint: Endpoint, reason: Reason, detail: str) -> None:
+        backoff = min(INITIAL_BACKOFF_S * 2**endpoint.failures, MAX_BACKOFF_S)
         endpoint.failures = min(endpoint.failures + 1, 10)
-        endpoint.set_aside_at, endpoint.rests_until, endpoint.reason = (
+        endpoint.marked_unhealthy_at, endpoint.unhealthy_until, endpoint.reason = (
             loop_time(),
             loop_time() + backoff,
             reason,
         )
         log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=backoff)
 
-    def _is_back(self, endpoint: Endpoint) -> None:
+    def _mark_healthy(self, endpoint: Endpoint) -> None:
         """Mark an endpoint healthy after a response. An endpoint that dissented or lagged must first finish its
         backoff.
         """
-        if endpoint.reason is None or not (endpoint.reason in UNANSWERED or self._is_well(endpoint)):
+        if endpoint.reason is None or not (
+            endpoint.reason in RETRYABLE_RPC_REASONS or self._is_healthy(endpoint)
+        ):
             return
-        if endpoint.reason in UNANSWERED:
+        if endpoint.reason in RETRYABLE_RPC_REASONS:
             endpoint.failures = 0
-        endpoint.reason, endpoint.rests_until = None, 0.0
+        endpoint.reason, endpoint.unhealthy_until = None, 0.0
         log.info("chain endpoint is back", endpoint=endpoint.name)
 
 

@@ -8,18 +8,18 @@ from hourglass.chain.config import EndpointConfig
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.opening import open_endpoint
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
-TRIES = 3
+LATENCY_SAMPLES = 3
 """Number of latency samples. The fastest is used, so that local load is not mistaken for a slow endpoint."""
 
 
 @dataclass(frozen=True, slots=True)
-class EndpointSeen:
+class ProbeResult:
     """The result of probing an RPC endpoint."""
 
     chain_id: int
@@ -32,9 +32,9 @@ class EndpointSeen:
     """The lag error if the endpoint's head block is too old, otherwise None."""
 
 
-async def look_at_endpoint(
+async def probe_endpoint(
     endpoint: EndpointConfig, timeout_s: float, max_lag: LagLimit, now: float
-) -> EndpointSeen:
+) -> ProbeResult:
     """Probe an endpoint and return its chain ID, head block, latency and lag.
 
     Raises ChainError with reason CHAIN_UNREACHABLE or ENDPOINT_REFUSED, or the ConfigError of `open_endpoint`.
@@ -44,25 +44,25 @@ async def look_at_endpoint(
         try:
             chain_id = int(str(await rpc.request("eth_chainId")), 16)
             times: list[float] = []
-            for _ in range(TRIES):
+            for _ in range(LATENCY_SAMPLES):
                 sent_at = clock()
                 found = await rpc.request("eth_getBlockByNumber", "latest", False)
                 times.append(clock() - sent_at)
-            announces = None if is_http(url) else await _announces(rpc)
+            announces = None if is_http(url) else await _supports_subscriptions(rpc)
             head, lag = decoding.block(found), None
             try:
                 await check_lag(rpc, head, now, max_lag)
             except ChainError as error:
                 lag = error
-            return EndpointSeen(chain_id, head, min(times), announces, lag)
+            return ProbeResult(chain_id, head, min(times), announces, lag)
         except RpcRefusedError as error:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"{masked(url)}: {error}") from error
-        except decoding.NOT_UNDERSTOOD as error:
+        except decoding.DECODING_ERRORS as error:
             detail = f"{masked(url)} returned an invalid response: {type(error).__name__}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
 
-async def _announces(rpc: Requests) -> bool:
+async def _supports_subscriptions(rpc: RpcConnection) -> bool:
     try:
         return isinstance(await rpc.request("eth_subscribe", "newHeads"), str)
     except RpcRefusedError:

@@ -20,11 +20,11 @@ NO_SUCH_BLOCK = re.compile(
     r"unknown block|not currently canonical|block ?(?:out ?of ?range|height)|(?:header|block)\b.*\bnot (?:be )?found"
 )
 """Matches errors which mean that the block itself is missing, as on a lagging node, and not only its state."""
-ABOUT_STATE = frozenset({"eth_call", "eth_getBalance", "eth_getCode", "eth_getLogs"})
+NON_NULL_METHODS = frozenset({"eth_call", "eth_getBalance", "eth_getCode", "eth_getLogs"})
 """Methods for which null is never a valid result. Besu returns null for them when it lacks the block."""
 OUT_OF_GAS = ("out of gas", "outofgas")
 """Message fragments for a call that ran out of gas, possibly because of the endpoint's own gas cap."""
-REFUSED_BY_CODE = (
+EVM_FAILURE_MESSAGES = (
     "execution reverted",
     "invalid opcode",
     "invalidfeopcode",
@@ -45,7 +45,7 @@ ones revert. In both cases, geth and its forks return neither a revert code nor 
 """
 TOO_MANY_REQUESTS = 429
 """The HTTP status for rate limiting. Some providers also use it as a JSON-RPC error code, notably over WebSocket."""
-ASKED_TOO_OFTEN = (
+RATE_LIMIT_MESSAGES = (
     "rate limit",
     "rps limit",
     "request limit reached",
@@ -64,7 +64,7 @@ ALREADY_KNOWN = (
     "known transaction",
     "existing tx with same hash",
 )
-WORDS: tuple[tuple[Reason, tuple[str, ...]], ...] = (
+MEMPOOL_ERRORS: tuple[tuple[Reason, tuple[str, ...]], ...] = (
     (
         Reason.REPLACEMENT_UNDERPRICED,
         (
@@ -109,11 +109,11 @@ WORDS: tuple[tuple[Reason, tuple[str, ...]], ...] = (
 """Maps mempool error messages to reason codes. Order matters: "replacement transaction underpriced" also matches
 "underpriced".
 """
-LEAST_TIP = re.compile(r"gas tip cap \d+, minimum needed (\d{1,30})\b")
+MIN_TIP_PATTERN = re.compile(r"gas tip cap \d+, minimum needed (\d{1,30})\b")
 """Matches the minimum priority fee in the error message of geth and its forks."""
 
 
-def holds_it_already(message: str) -> bool:
+def is_already_known(message: str) -> bool:
     """Return True if the error says that the transaction is already in the mempool, which counts as accepted."""
     lowered = message.lower()
     return any(fragment in lowered for fragment in ALREADY_KNOWN)
@@ -124,16 +124,16 @@ def lacks_block(message: str) -> bool:
     return NO_SUCH_BLOCK.search(message.lower()) is not None
 
 
-def pool_refusal(message: str) -> Reason:
+def mempool_rejection_reason(message: str) -> Reason:
     """Return the reason code for a mempool rejection, or TRANSACTION_FAILED if the message is not recognized."""
     lowered = message.lower()
     return next(
-        (reason for reason, known in WORDS if any(fragment in lowered for fragment in known)),
+        (reason for reason, known in MEMPOOL_ERRORS if any(fragment in lowered for fragment in known)),
         Reason.TRANSACTION_FAILED,
     )
 
 
-def least_tip_wei(message: str) -> int:
+def parse_min_tip_wei(message: str) -> int:
     """Return the mempool's minimum priority fee if the error message states it, otherwise 0."""
-    found = LEAST_TIP.search(message)
+    found = MIN_TIP_PATTERN.search(message)
     return 0 if found is None else int(found[1])

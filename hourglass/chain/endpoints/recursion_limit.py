@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def recursion_limit_kept() -> Iterator[None]:
+def preserve_recursion_limit() -> Iterator[None]:
     """Restore the interpreter's recursion limit when the `with` block exits."""
     limit = sys.getrecursionlimit()
     try:

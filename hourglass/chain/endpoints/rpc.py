@@ -7,19 +7,19 @@ from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
 from hourglass.chain.endpoints.provider_errors import (
-    ABOUT_STATE,
-    ASKED_TOO_OFTEN,
-    REFUSED_BY_CODE,
+    EVM_FAILURE_MESSAGES,
+    NON_NULL_METHODS,
+    RATE_LIMIT_MESSAGES,
     REVERT_CODES,
     REVERT_DATA,
     TOO_MANY_REQUESTS,
 )
-from hourglass.chain.endpoints.urls import masked, said_by
+from hourglass.chain.endpoints.urls import masked, redact_secrets
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 
-class Requests(Protocol):
+class RpcConnection(Protocol):
     """A JSON-RPC connection to a single endpoint or a pool of endpoints."""
 
     @property
@@ -42,12 +42,12 @@ class RpcRefusedError(Exception):
         super().__init__(str(error.get("message", "")))
         self.code = error.get("code")
         data = error.get("data")
-        self.data = _bytes(data.get("data") if isinstance(data, dict) else data)
+        self.data = _parse_revert_data(data.get("data") if isinstance(data, dict) else data)
 
     @property
     def is_revert(self) -> bool:
         """True if the contract call reverted, in which case another endpoint would return the same error."""
-        return bool(self.data) or self.code in REVERT_CODES or _tells(self, REFUSED_BY_CODE)
+        return bool(self.data) or self.code in REVERT_CODES or _message_contains(self, EVM_FAILURE_MESSAGES)
 
 
 class RateLimitedError(ChainError):
@@ -58,23 +58,23 @@ class RateLimitedError(ChainError):
         self.retry_after_s = retry_after_s
 
 
-def refusal_of(
+def exception_for_rpc_error(
     url: str, method: str, error: Mapping[str, Any], headers: Mapping[str, str] | None = None
 ) -> "RpcRefusedError | ChainError":
     """Convert a JSON-RPC error to an exception: RateLimitedError for a rate limit, otherwise RpcRefusedError.
 
     The values of `headers` are secrets, and are redacted from the message.
     """
-    message = said_by(url, error.get("message", ""), (headers or {}).values())
+    message = redact_secrets(url, error.get("message", ""), (headers or {}).values())
     rpc_error = RpcRefusedError({**error, "message": message})
     if rpc_error.code != TOO_MANY_REQUESTS and (
-        rpc_error.is_revert or not _tells(rpc_error, ASKED_TOO_OFTEN)
+        rpc_error.is_revert or not _message_contains(rpc_error, RATE_LIMIT_MESSAGES)
     ):
         return rpc_error
     return RateLimitedError(f"{masked(url)} on {method}: {message}")
 
 
-def seconds_in(retry_after: str) -> float:
+def parse_retry_after(retry_after: str) -> float:
     """Parse a `Retry-After` header (seconds or a date) into seconds to wait. Returns 0 if the header is invalid."""
     with suppress(ValueError):
         return max(0.0, int(retry_after))
@@ -83,19 +83,19 @@ def seconds_in(retry_after: str) -> float:
     return 0.0
 
 
-def answered(method: str, result: Any) -> Any:
+def require_result(method: str, result: Any) -> Any:
     """Return an RPC result unchanged. Raises RpcRefusedError if the result is a null that indicates a missing block."""
-    if result is None and method in ABOUT_STATE:
+    if result is None and method in NON_NULL_METHODS:
         raise RpcRefusedError({"message": "header not found: the endpoint returned null"})
     return result
 
 
-def _tells(refusal: RpcRefusedError, fragments: Iterable[str]) -> bool:
+def _message_contains(refusal: RpcRefusedError, fragments: Iterable[str]) -> bool:
     message = str(refusal).lower()
     return any(fragment in message for fragment in fragments)
 
 
-def _bytes(data: object) -> bytes:
+def _parse_revert_data(data: object) -> bytes:
     """Parse revert data. Returns empty bytes if it is not hexadecimal, because some endpoints put error text there."""
     found = REVERT_DATA.fullmatch(data) if isinstance(data, str) else None
     return b"" if found is None else bytes.fromhex(found[1])

@@ -17,8 +17,8 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class _Reading(Generic[T]):
-    ask: Callable[[], Awaitable[T]]
+class _InFlightRead(Generic[T]):
+    fetch: Callable[[], Awaitable[T]]
     has_begun: bool = False
     waiters: int = 0
     task: asyncio.Task[T] = field(init=False)
@@ -28,27 +28,27 @@ class _Reading(Generic[T]):
 
     async def _run(self) -> T:
         self.has_begun = True
-        return await self.ask()
+        return await self.fetch()
 
 
 @dataclass(slots=True)
-class JointReads(Generic[K, T]):
+class CoalescedReads(Generic[K, T]):
     """Coalesces concurrent reads with the same key. Nothing is cached, so a later caller starts a new read."""
 
-    is_current: bool = False
+    requires_fresh: bool = False
     """If True, callers share a read only if it has not started yet, so a result is never older than the call. Use this
     for values that the caller's own actions change, such as the head block.
     """
-    _under_way: dict[K, _Reading[T]] = field(default_factory=dict)
+    _in_flight: dict[K, _InFlightRead[T]] = field(default_factory=dict)
 
     async def read(self, key: K, read: Callable[[], Awaitable[T]]) -> T:
         """Join the in-flight read for this key, or start one. If the read fails, every caller gets the exception.
 
         The read is cancelled only when all its callers have been cancelled.
         """
-        reading = self._under_way.get(key)
-        if reading is None or (self.is_current and reading.has_begun):
-            reading = self._under_way[key] = _Reading(read)
+        reading = self._in_flight.get(key)
+        if reading is None or (self.requires_fresh and reading.has_begun):
+            reading = self._in_flight[key] = _InFlightRead(read)
         reading.waiters += 1
         try:
             return await asyncio.shield(reading.task)
@@ -56,42 +56,42 @@ class JointReads(Generic[K, T]):
             reading.waiters -= 1
             if reading.task.done() or not reading.waiters:
                 reading.task.cancel()
-                if self._under_way.get(key) is reading:
-                    del self._under_way[key]
+                if self._in_flight.get(key) is reading:
+                    del self._in_flight[key]
 
 
 @dataclass(slots=True)
-class RecentRead(Generic[T]):
+class CachedRead(Generic[T]):
     """Caches the result of a read for `lasts_s` seconds."""
 
-    ask: Callable[[], Awaitable[T]]
+    fetch: Callable[[], Awaitable[T]]
     lasts_s: float
-    _known: tuple[T, float] | None = None
+    _cached: tuple[T, float] | None = None
     """The cached result and the event loop time at which it expires."""
-    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
     def known(self) -> T | None:
         """The cached result, or None if there is none or it has expired."""
-        if self._known is None or loop_time() >= self._known[1]:
+        if self._cached is None or loop_time() >= self._cached[1]:
             return None
-        return self._known[0]
+        return self._cached[0]
 
     async def read(self) -> T:
         """Return the cached result, or fetch a new one. Exceptions propagate and are not cached."""
-        async with self._turn:
+        async with self._lock:
             if (known := self.known) is not None:
                 return known
-            result = await self.ask()
-            self._known = result, loop_time() + self.lasts_s
+            result = await self.fetch()
+            self._cached = result, loop_time() + self.lasts_s
             return result
 
     def forget(self) -> None:
         """Clear the cached result, so that the next read fetches a new one."""
-        self._known = None
+        self._cached = None
 
 
-async def all_of(reads: Iterable[Awaitable[T]]) -> list[T]:
+async def gather_or_cancel(reads: Iterable[Awaitable[T]]) -> list[T]:
     """Run the reads concurrently and return all results.
 
     Unlike with `asyncio.gather`, the first exception cancels the other reads, which would otherwise slow down a retry.

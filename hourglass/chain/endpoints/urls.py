@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-LEAST_SECRET = 8
+MIN_SECRET_LENGTH = 8
 """Minimum length of a URL segment that is treated as a secret. Shorter segments are versions and network names."""
 IPC_SCHEME, IPC_SUFFIX = "ipc://", ".ipc"
 
@@ -47,7 +47,7 @@ def _has_host(url: str, schemes: tuple[str, ...]) -> bool:
         return False
 
 
-def said_by(url: str, message: object, headers: Iterable[str] = ()) -> str:
+def redact_secrets(url: str, message: object, headers: Iterable[str] = ()) -> str:
     """Redact secrets from an endpoint's error message.
 
     Some endpoints echo the request, including the API key in the URL or in the values of `headers`.
@@ -58,6 +58,6 @@ def said_by(url: str, message: object, headers: Iterable[str] = ()) -> str:
         # Replace the whole value first, otherwise a part of it would remain.
         text = text.replace(value, "…")
         keys += value.split()
-    for secret in filter(None, (parts.password, *(key for key in keys if len(key) >= LEAST_SECRET))):
+    for secret in filter(None, (parts.password, *(key for key in keys if len(key) >= MIN_SECRET_LENGTH))):
         text = text.replace(secret, "…").replace(unquote(secret), "…")
     return "".join(letter if letter.isprintable() else " " for letter in text)

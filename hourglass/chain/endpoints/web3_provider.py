@@ -13,17 +13,23 @@ from typing import Any
 
 import aiohttp
 
-from hourglass.chain.endpoints.http import FIRST_OF_SERVERS, MAX_ANSWER_BYTES, WHO_ASKS
+from hourglass.chain.endpoints.http import ACCESS_DENIED_STATUSES, FIRST_SERVER_ERROR, MAX_RESPONSE_BYTES
 from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
-from hourglass.chain.endpoints.recursion_limit import recursion_limit_kept
-from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, answered, refusal_of, seconds_in
+from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
+from hourglass.chain.endpoints.rpc import (
+    RateLimitedError,
+    RpcRefusedError,
+    exception_for_rpc_error,
+    parse_retry_after,
+    require_result,
+)
 from hourglass.chain.endpoints.urls import IPC_SCHEME, masked, socket_path
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.errors import ChainError, ConfigError, SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, Digest
 
-with recursion_limit_kept():
+with preserve_recursion_limit():
     from web3 import AsyncHTTPProvider, AsyncIPCProvider, AsyncWeb3, WebSocketProvider
     from web3._utils.caching.caching_utils import generate_cache_key
     from web3.exceptions import ProviderConnectionError, ReadBufferLimitReached, Web3Exception, Web3RPCError
@@ -35,7 +41,7 @@ with recursion_limit_kept():
 
 __all__ = ["AsyncWeb3", "Web3Account", "Web3Requests", "as_json", "new_heads", "open_web3"]
 
-LOST = (
+TRANSPORT_ERRORS = (
     Web3Exception,
     WebSocketException,
     aiohttp.ClientError,
@@ -50,14 +56,14 @@ DEFAULT_MIDDLEWARE = tuple(one for one, _ in RequestManager.get_default_middlewa
 """web3.py's default middleware, which is bypassed: it requests the chain ID with every call, and rejects blocks of
 proof-of-authority chains.
 """
-TOO_LONG = 1009
+MESSAGE_TOO_BIG_CODE = 1009
 """The WebSocket close code for a message that exceeds the size limit (RFC 6455, 7.4.1)."""
 PING_S = 20.0
 """WebSocket ping interval and timeout. Pings are the only way to detect a connection that died without closing."""
-UNHEARD = logging.getLogger(f"{__name__}.unheard")
+SILENT_LOGGER = logging.getLogger(f"{__name__}.unheard")
 """A silent logger that replaces the libraries' loggers, which would log URLs and headers containing API keys."""
-UNHEARD.addHandler(logging.NullHandler())
-UNHEARD.propagate = False
+SILENT_LOGGER.addHandler(logging.NullHandler())
+SILENT_LOGGER.propagate = False
 
 
 @dataclass(slots=True)
@@ -68,8 +74,8 @@ class Web3Requests:
     timeout_s: float
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """HTTP headers for the endpoint. They may contain secrets."""
-    _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
-    _alone: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _connect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _retry_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
     def url(self) -> str:
@@ -99,44 +105,44 @@ class Web3Requests:
                 pass
         try:
             async with asyncio.timeout(self.timeout_s):
-                result = as_json(await self._answer_or_again(RPCEndpoint(method), list(parameters)))
-            return answered(method, result)
+                result = as_json(await self._send_with_retry(RPCEndpoint(method), list(parameters)))
+            return require_result(method, result)
         except Web3RPCError as error:
             refusal = (error.rpc_response or {}).get("error")
             if self._is_closed or not isinstance(refusal, Mapping):
                 raise self._unreachable(method, error) from None
-            raise refusal_of(self.url, method, refusal, self.headers) from None
-        except LOST as error:
+            raise exception_for_rpc_error(self.url, method, refusal, self.headers) from None
+        except TRANSPORT_ERRORS as error:
             if _is_too_long(error):
-                detail = f"the response is longer than {MAX_ANSWER_BYTES} bytes"
+                detail = f"the response is longer than {MAX_RESPONSE_BYTES} bytes"
                 raise RpcRefusedError({"message": detail}) from None
-            if _is_about_question(error):
-                raise RpcRefusedError({"message": _named(error)}) from None
+            if _is_request_error(error):
+                raise RpcRefusedError({"message": _describe_error(error)}) from None
             raise self._unreachable(method, error) from None
 
-    async def _answer_or_again(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
+    async def _send_with_retry(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
         """Send a request, and retry if the connection was lost. All our requests are idempotent.
 
         web3.py also closes the connection if an error response arrives before it is awaited, and then raises that error
         for every pending request.
         """
         try:
-            return await self._answer(method, parameters)
-        except LOST as error:
+            return await self._send(method, parameters)
+        except TRANSPORT_ERRORS as error:
             if not self._is_closed:
                 raise
             if not _is_too_long(error):
-                return await self._answer(method, parameters)
+                return await self._send(method, parameters)
         # An oversized response fails all pending requests. Retry them one at a time, so only the oversized one fails
         # again.
-        async with self._alone:
-            return await self._answer(method, parameters)
+        async with self._retry_lock:
+            return await self._send(method, parameters)
 
-    async def _answer(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
+    async def _send(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
         manager = self.manager
         if not self.w3.provider.has_persistent_connection:
             return await manager.coro_request(method, parameters)
-        async with self._opening:
+        async with self._connect_lock:
             if self._is_closed:
                 await self.close()
                 await self.w3.provider.connect()
@@ -150,7 +156,7 @@ class Web3Requests:
     async def _disconnect(self) -> None:
         try:
             await self.w3.provider.disconnect()
-        except LOST:
+        except TRANSPORT_ERRORS:
             # The listener's exception is raised once here, and would keep the socket open.
             await self.w3.provider.disconnect()
 
@@ -164,11 +170,11 @@ class Web3Requests:
 
     def _unreachable(self, method: str, error: Exception) -> ChainError:
         # The error is not chained, because provider errors contain the full URL and possibly an API key.
-        description = _named(error)
+        description = _describe_error(error)
         detail = f"{masked(self.url)}: {description} on {method}."
         if description == f"HTTP {TOO_MANY_REQUESTS}":
             headers = getattr(error, "headers", None) or {}
-            return RateLimitedError(detail, seconds_in(headers.get("Retry-After", "")))
+            return RateLimitedError(detail, parse_retry_after(headers.get("Retry-After", "")))
         return ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
 
@@ -192,23 +198,23 @@ def as_json(result: Any) -> Any:
 def _is_too_long(error: Exception) -> bool:
     """Return True if the error means that the response exceeded MAX_RESPONSE_BYTES."""
     if isinstance(error, ConnectionClosed):
-        return error.sent is not None and error.sent.code == TOO_LONG
+        return error.sent is not None and error.sent.code == MESSAGE_TOO_BIG_CODE
     return isinstance(error, ReadBufferLimitReached)
 
 
-def _is_about_question(error: Exception) -> bool:
+def _is_request_error(error: Exception) -> bool:
     """Return True if the HTTP status rejects this specific request.
 
     web3.py discards the accompanying JSON-RPC error.
     """
     return (
         isinstance(error, aiohttp.ClientResponseError)
-        and error.status < FIRST_OF_SERVERS
-        and error.status not in WHO_ASKS
+        and error.status < FIRST_SERVER_ERROR
+        and error.status not in ACCESS_DENIED_STATUSES
     )
 
 
-def _named(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe an error by its HTTP status or type name, without secrets. Connection errors are unwrapped first."""
     cause = error.__cause__ if isinstance(error, ProviderConnectionError) else error
     match cause:
@@ -220,7 +226,7 @@ def _named(error: Exception) -> str:
             return type(cause or error).__name__
 
 
-class _Unlocked:
+class _NoOpLock:
     """A no-op replacement for the lock that web3.py shares between all HTTP providers in a process.
 
     A request that is cancelled while waiting for that lock leaves it locked, which blocks all later requests. The lock
@@ -247,7 +253,7 @@ async def open_web3(rpc: "str | AsyncWeb3[Any]", timeout_s: float) -> AsyncItera
     """
     w3 = rpc if isinstance(rpc, AsyncWeb3) else AsyncWeb3(_provider_for(rpc, timeout_s))
     if isinstance(w3.provider, AsyncHTTPProvider):
-        w3.provider._request_session_manager._lock = _Unlocked()  # type: ignore[assignment]
+        w3.provider._request_session_manager._lock = _NoOpLock()  # type: ignore[assignment]
     requests = Web3Requests(w3, timeout_s)
     is_ours = w3 is not rpc or requests._is_closed
     try:
@@ -258,10 +264,12 @@ async def open_web3(rpc: "str | AsyncWeb3[Any]", timeout_s: float) -> AsyncItera
 
 
 @asynccontextmanager
-async def open_plain(url: str, timeout_s: float, headers: Mapping[str, str]) -> AsyncIterator[Web3Requests]:
+async def open_without_middleware(
+    url: str, timeout_s: float, headers: Mapping[str, str]
+) -> AsyncIterator[Web3Requests]:
     """Open a WebSocket or IPC endpoint without any middleware, and close it on exit."""
     w3 = AsyncWeb3(_provider_for(url, timeout_s, headers), middleware=[])
-    w3.manager.logger = UNHEARD
+    w3.manager.logger = SILENT_LOGGER
     requests = Web3Requests(w3, timeout_s, headers)
     try:
         yield requests
@@ -276,7 +284,7 @@ async def new_heads(
 
     The subscription has a dedicated connection, so that a response that breaks the request connection cannot end it.
     """
-    async with open_plain(url, timeout_s, headers or {}) as requests:
+    async with open_without_middleware(url, timeout_s, headers or {}) as requests:
         w3 = requests.w3
         w3.middleware_onion.add(ExtraDataToPOAMiddleware)
         try:
@@ -286,15 +294,15 @@ async def new_heads(
             async for notification in w3.socket.process_subscriptions():
                 # web3.py leaves the number in hexadecimal if it does not recognize enough of the header's fields.
                 yield BlockNumber(int(as_json(notification["result"]["number"]), 16))
-        except (*LOST, LookupError, TypeError) as error:
-            detail = f"{masked(url)}: {_named(error)} on eth_subscribe."
+        except (*TRANSPORT_ERRORS, LookupError, TypeError) as error:
+            detail = f"{masked(url)}: {_describe_error(error)} on eth_subscribe."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
 
 
-class _Sleeping(PersistentConnectionProvider):
+class _EventDrivenProvider(PersistentConnectionProvider):
     """A provider that sleeps until data arrives. web3.py's own providers busy-wait, which occupies a full CPU core."""
 
-    logger = UNHEARD
+    logger = SILENT_LOGGER
 
     def __init__(self, *args: Any, **settings: Any) -> None:
         super().__init__(*args, **settings)
@@ -322,11 +330,11 @@ class _Sleeping(PersistentConnectionProvider):
         return await super()._get_response_for_request_id(request_id, timeout)
 
 
-class _WebSocket(_Sleeping, WebSocketProvider):
+class _WebSocket(_EventDrivenProvider, WebSocketProvider):
     pass
 
 
-class _Ipc(_Sleeping, AsyncIPCProvider):
+class _Ipc(_EventDrivenProvider, AsyncIPCProvider):
     pass
 
 
@@ -336,15 +344,15 @@ def _provider_for(url: str, timeout_s: float, headers: Mapping[str, str] | None 
         return AsyncHTTPProvider(url, {"timeout": aiohttp.ClientTimeout(timeout_s)})
     if url.startswith(("ws://", "wss://")):
         connection = {
-            "max_size": MAX_ANSWER_BYTES,
+            "max_size": MAX_RESPONSE_BYTES,
             "additional_headers": headers,
             "ping_interval": PING_S,
             "ping_timeout": PING_S,
-            "logger": UNHEARD,
+            "logger": SILENT_LOGGER,
         }
         return _WebSocket(url, connection, **persistent)
     if (socket := socket_path(url)) is not None:
-        return _Ipc(socket, MAX_ANSWER_BYTES, **persistent)
+        return _Ipc(socket, MAX_RESPONSE_BYTES, **persistent)
     raise ConfigError(
         Reason.INVALID_CONFIG,
         f"{masked(url)} is not a valid endpoint. Use an http, https, ws or wss URL, or the path of an IPC socket.",
@@ -376,7 +384,7 @@ class Web3Account:
         try:
             # Intercept the signed transaction at the end of the caller's middleware stack, before it is sent.
             middleware: Any = self.requests.manager.middleware_onion.as_tuple_of_middleware()
-            signed = await async_combine_middleware(middleware, self.requests.w3, self._caught)
+            signed = await async_combine_middleware(middleware, self.requests.w3, self._intercept_transaction)
             response = await signed(RPCEndpoint("eth_sendTransaction"), [request])
             raw = bytes.fromhex(str(response["result"]).removeprefix("0x"))
             if sender_of(raw, transaction) != self.address:
@@ -391,7 +399,7 @@ class Web3Account:
             raise SignerError(Reason.SIGNER_FALSE, f"web3.py for {self.address}: {error}") from error
         return raw
 
-    async def _caught(self, method: RPCEndpoint, parameters: Any) -> RPCResponse:
+    async def _intercept_transaction(self, method: RPCEndpoint, parameters: Any) -> RPCResponse:
         if method == "eth_sendRawTransaction":
             signed = parameters[0]
         elif method == "eth_sendTransaction":

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import named
+from hourglass.chain.decoding import decode_log
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 CREDITED = "Credited"
@@ -24,7 +24,7 @@ async def credited_wei(
         return 0
     if not {Address.parse(log["address"]) for log in logs} <= vaults:
         vaults.add(await find_vault())
-    vault_events = [named(vault, log) for log in logs if Address.parse(log["address"]) in vaults]
+    vault_events = [decode_log(vault, log) for log in logs if Address.parse(log["address"]) in vaults]
     credits = [fields for _, fields in filter(None, vault_events)]
     return sum(
         credit["amount"]

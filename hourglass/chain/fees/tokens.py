@@ -14,7 +14,7 @@ ETHER_DECIMALS = 18
 AMOUNT = re.compile(r"(\d+)(?:\.(\d+))?", re.ASCII)
 
 
-def _view(name: str, inputs: tuple[str, ...], output: str) -> dict[str, object]:
+def _abi_entry(name: str, inputs: tuple[str, ...], output: str) -> dict[str, object]:
     return {
         "type": "function",
         "name": name,
@@ -25,11 +25,11 @@ def _view(name: str, inputs: tuple[str, ...], output: str) -> dict[str, object]:
 
 ERC20 = Contract(
     [
-        _view("symbol", (), "string"),
-        _view("decimals", (), "uint8"),
-        _view("balanceOf", ("address",), "uint256"),
-        _view("allowance", ("address", "address"), "uint256"),
-        _view("approve", ("address", "uint256"), "bool"),
+        _abi_entry("symbol", (), "string"),
+        _abi_entry("decimals", (), "uint8"),
+        _abi_entry("balanceOf", ("address",), "uint256"),
+        _abi_entry("allowance", ("address", "address"), "uint256"),
+        _abi_entry("approve", ("address", "uint256"), "bool"),
     ],
     b"",
 )
@@ -45,13 +45,13 @@ class Currency:
     symbol: str
     decimals: int
 
-    def shown(self, amount: int) -> str:
+    def format_amount(self, amount: int) -> str:
         """Format an amount given in the smallest unit as whole units with the symbol, such as `1.5 ETH`."""
         whole, rest = divmod(amount, 10**self.decimals)
         decimals = f".{rest:0{self.decimals}d}".rstrip("0") if rest else ""
         return f"{whole}{decimals} {self.symbol}"
 
-    def parsed(self, text: str, label: str = "") -> int:
+    def parse_amount(self, text: str, label: str = "") -> int:
         """Parse a decimal amount in whole units into the smallest unit.
 
         Raises ConfigError(INVALID_CONFIG) if invalid.

@@ -8,7 +8,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, in_ranges
+from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, read_in_ranges
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
@@ -65,7 +65,7 @@ class Escrow:
 
 
 @dataclass(frozen=True, slots=True)
-class Pool:
+class RewardPool:
     """The reward that the signers of a phase's result share."""
 
     token: Address | None
@@ -120,10 +120,10 @@ class FeeVault(DeployedContract):
         found = await self.read_one("schedule")
         token, workflow_fee, pricer, phase_fee, recipient, bps, max_gas_price, bounty, gas_rate = found
         return FeeSchedule(
-            _some(token), workflow_fee, _some(pricer), phase_fee, _some(recipient), bps, max_gas_price, bounty, gas_rate
+            _address_or_none(token), workflow_fee, _address_or_none(pricer), phase_fee, _address_or_none(recipient), bps, max_gas_price, bounty, gas_rate
         )  # fmt: skip
 
-    def charging(self, schedule: FeeSchedule) -> CallContract:
+    def set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
         """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""
         fields = (
             schedule.token or ZERO_ADDRESS,
@@ -143,14 +143,14 @@ class FeeVault(DeployedContract):
     ) -> Price:
         """Return the price of an execution that starts now. Raises RevertedError if the pricing contract rejects it."""
         token, total = await self.read("quote", workflow, initiator, payload, phase_count)
-        return Price(_some(token), total)
+        return Price(_address_or_none(token), total)
 
     async def tokens(self) -> tuple[Address | None, ...]:
         """Return every token that a fee schedule has ever used, starting with None for ether."""
         found: dict[Address | None, None] = {None: None}
         for number in range(await self.read_one("scheduleCount")):
             token, *_ = await self.read_one("scheduleAt", number)
-            found[_some(token)] = None
+            found[_address_or_none(token)] = None
         return tuple(found)
 
     # ── Balances and rewards ──────────────────────────────────────────────────────────────────────────
@@ -172,18 +172,20 @@ class FeeVault(DeployedContract):
     async def escrow(self, execution: ExecutionId) -> Escrow | None:
         """Return an execution's escrow, or None if the execution paid no fee into this vault."""
         payer, token, _schedule, remaining, per_phase, amount = await self.read_one("escrowOf", execution)
-        return Escrow(payer, _some(token), remaining, amount) if per_phase else None
+        return Escrow(payer, _address_or_none(token), remaining, amount) if per_phase else None
 
-    async def pool(self, execution: ExecutionId, phase: PhaseIndex) -> Pool | None:
+    async def pool(self, execution: ExecutionId, phase: PhaseIndex) -> RewardPool | None:
         """Return a phase's reward pool, or None if the phase is not settled."""
         settled, token, avs, number, timestamp, amount, paid, signed_weight = await self.read_one(
             "poolOf", execution, phase
         )
         if not settled:
             return None
-        return Pool(_some(token), OperatorSetId(avs, number), timestamp, amount, paid, signed_weight)
+        return RewardPool(
+            _address_or_none(token), OperatorSetId(avs, number), timestamp, amount, paid, signed_weight
+        )
 
-    async def signed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
+    async def has_signed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
         """Return True if the operator at this index in the operator table signed the settled phase's result."""
         return not await self.read_one("isNonSigner", execution, phase, operator_index)
 
@@ -194,7 +196,9 @@ class FeeVault(DeployedContract):
         # Older state machines do not record the block in which a phase started.
         first = view.started_block if view and view.started_block else await self.chain.start_block()
         read = partial(self.chain.logs_matching, self.address, topics)
-        async for _, logs in in_ranges(read, first, head.number, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
+        async for _, logs in read_in_ranges(
+            read, first, head.number, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)
+        ):
             if logs:
                 known = self.contract.event(list(logs[-1].topics), logs[-1].data)
                 return () if known is None else known[1]["signers"]
@@ -241,6 +245,6 @@ class FeeVault(DeployedContract):
         return self.call("allow", spender, wei_per_day)
 
 
-def _some(address: Address) -> Address | None:
+def _address_or_none(address: Address) -> Address | None:
     """Return the address, or None if it is the zero address."""
     return None if address == ZERO_ADDRESS else address

@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certificates import is_one_key
+from hourglass.certificate.certificates import is_same_key
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.common.keccak import keccak
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceT
 COEFFICIENT_BYTES = 16
 """Size of each random coefficient. With 128 bits, a wrong key passes the batched check with probability 2⁻¹²⁸."""
 
-Ask = Callable[[bytes], Awaitable[bytes]]
+CallVerifier = Callable[[bytes], Awaitable[bytes]]
 """A function that calls the verifier with the given calldata and returns the return data."""
 
 
@@ -25,22 +25,24 @@ Ask = Callable[[bytes], Awaitable[bytes]]
 class Verifier:
     """Calls the view functions of a certificate verifier."""
 
-    ask: Ask
+    call: CallVerifier
     abi: Contract
     name: str
     """The verifier's name in error messages."""
 
     async def read(self, function: str, *arguments: Any) -> Any:
         """Call a view function and return its first return value. Raises ChainError."""
-        return_data = await self.ask(self.abi.call(function, *arguments))
+        return_data = await self.call(self.abi.call(function, *arguments))
         try:
-            return self.abi.answer(function, return_data)[0]
+            return self.abi.decode_result(function, return_data)[0]
         except ValueError as error:
             detail = f"{self.name} returned an invalid response to {function}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
 
 
-async def read_table(ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> OperatorTable:
+async def read_table(
+    ask: CallVerifier, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+) -> OperatorTable:
     """Read and verify an operator table from a verifier that stores full tables.
 
     Raises ChainError with reason TABLE_UNAVAILABLE or TABLE_MISMATCH.
@@ -71,14 +73,14 @@ def check_table(table: OperatorTable, info: Any) -> None:
     if rebuilt != (root, count, tuple(aggregate)) or table.total_weights != tuple(totals):
         detail = f"{table.operator_set} at {table.reference_timestamp}: the verifier's root differs, 0x{root.hex()}."
         raise ChainError(Reason.TABLE_MISMATCH, detail)
-    if not _halves_match(table):
+    if not _g1_and_g2_keys_match(table):
         detail = (
             f"{table.operator_set} at {table.reference_timestamp}: an operator's G1 and G2 keys do not match."
         )
         raise ChainError(Reason.TABLE_MISMATCH, detail)
 
 
-def _halves_match(table: OperatorTable) -> bool:
+def _g1_and_g2_keys_match(table: OperatorTable) -> bool:
     """Check that every operator's G1 and G2 public keys match, with one pairing check: e(Σ cᵢ·g1ᵢ, G2) = e(G1, Σ
     cᵢ·g2ᵢ).
 
@@ -93,4 +95,4 @@ def _halves_match(table: OperatorTable) -> bool:
     ]
     g1 = table.backend.g1_combine([g1 for g1, _ in keys], coefficients)
     g2 = table.backend.g2_combine([g2 for _, g2 in keys], coefficients)
-    return is_one_key(g1, g2, table.backend)
+    return is_same_key(g1, g2, table.backend)

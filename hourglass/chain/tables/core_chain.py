@@ -7,7 +7,7 @@ from functools import partial
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
 from hourglass.chain.endpoints.advice import AdvisedRequests
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
-from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_tables
 from hourglass.chain.tables.roots import root_validity
 from hourglass.chain.view_calls import ContractCalls
@@ -74,7 +74,7 @@ async def require_table_source(calls: ContractCalls) -> None:
 
 async def open_core_endpoint(
     config: EigenLayerConfig, timeout_s: float, stack: AsyncExitStack
-) -> Requests | None:
+) -> RpcConnection | None:
     """Open the endpoints in `chain.eigenlayer`; return None if there are none. Raises ConfigError, ChainError."""
     connection = config.connection(UNKNOWN_CHAIN, timeout_s)
     if connection is None:

@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.shared_reads import all_of
-from hourglass.chain.tables.bn254 import Ask, Verifier
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.tables.bn254 import CallVerifier, Verifier
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp
@@ -13,13 +13,15 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, R
 HolderOf = Callable[[OperatorSetId, Address], Awaitable[Address]]
 
 
-async def has_ecdsa_table(ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> bool:
+async def has_ecdsa_table(
+    ask: CallVerifier, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+) -> bool:
     """Return True if the ECDSA verifier has a table for the operator set at this timestamp. Raises ChainError."""
     return bool(await _verifier(ask).read("isReferenceTimestampSet", operator_set, timestamp))
 
 
 async def read_ecdsa_table(
-    ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, holder_of: HolderOf | None
+    ask: CallVerifier, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, holder_of: HolderOf | None
 ) -> EcdsaOperatorTable:
     """Read and verify an ECDSA operator table.
 
@@ -31,7 +33,7 @@ async def read_ecdsa_table(
         rows = await verifier.read("getOperatorTable", operator_set, timestamp)
     else:
         infos = await verifier.read("getOperatorInfos", operator_set, timestamp)
-        holders = await all_of(holder_of(operator_set, key) for key, _ in infos)
+        holders = await gather_or_cancel(holder_of(operator_set, key) for key, _ in infos)
         rows = [(holder, *info) for holder, info in zip(holders, infos, strict=True)]
     totals = await verifier.read("getTotalStakeWeights", operator_set, timestamp)
     staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
@@ -51,5 +53,5 @@ async def read_ecdsa_table(
     return table
 
 
-def _verifier(ask: Ask) -> Verifier:
+def _verifier(ask: CallVerifier) -> Verifier:
     return Verifier(ask, load_contract("EcdsaOperatorTable"), "The ECDSA verifier")

@@ -21,10 +21,10 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import EigenLayerConfig
-from hourglass.chain.endpoints.shared_reads import all_of
-from hourglass.chain.tables.bn254 import Ask, Verifier, check_table
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.tables.bn254 import CallVerifier, Verifier, check_table
 from hourglass.errors import ChainError, ConfigError, PointError, RevertedError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
@@ -34,15 +34,15 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
 )
 
-AskAt = Callable[[Address, bytes, BlockNumber | None], Awaitable[bytes]]
+CallAtBlock = Callable[[Address, bytes, BlockNumber | None], Awaitable[bytes]]
 """A function that calls a contract at a given block, or at the latest block if None, and returns the return data."""
 
 GENERATOR_REFERENCE_TIMESTAMP = 1
 """Reference timestamp of EigenLayer's bootstrap (generator) table, which is not an AVS's operator table."""
-READS_AT_ONCE = 32
+MAX_CONCURRENT_READS = 32
 """Maximum number of concurrent key lookups. Each takes one request, and more would exceed endpoints' rate limits."""
-PAUSE_S = 1.0
-PATIENCE_S = 30.0
+RETRY_DELAY_S = 1.0
+RETRY_TIMEOUT_S = 30.0
 """How long to retry one key lookup at a failing endpoint. Retrying per key is necessary under rate limits: if each
 failure restarted the whole table, the read might never finish.
 """
@@ -84,11 +84,15 @@ class EigenLayerTables:
     core: Contract
     verifier: Contract
     """The verifier's ABI, including the table updater's functions."""
-    ask_core: AskAt
-    _turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(READS_AT_ONCE))
+    call_core: CallAtBlock
+    _read_limit: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
 
     async def read(
-        self, ask: Ask, ask_updater: AskAt, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+        self,
+        ask: CallVerifier,
+        ask_updater: CallAtBlock,
+        operator_set: OperatorSetId,
+        timestamp: ReferenceTimestamp,
     ) -> OperatorTable:
         """Rebuild and verify an operator table. `ask` calls the verifier, and `ask_updater` other contracts on its
         chain.
@@ -121,26 +125,28 @@ class EigenLayerTables:
 
         Keys never change owner, so the lookup uses the latest block.
         """
-        registrar = _View(self.ask_core, self.core, self.contracts.key_registrar, None)
+        registrar = _View(self.call_core, self.core, self.contracts.key_registrar, None)
         operator: Address
-        operator, _ = await self._key(registrar, "getOperatorFromSigningKey", operator_set, bytes(key))
+        operator, _ = await self._call_registrar(
+            registrar, "getOperatorFromSigningKey", operator_set, bytes(key)
+        )
         if not any(operator):
             raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set}: the key {key} is not registered.")
         return operator
 
     async def _operators(self, operator_set: OperatorSetId, block: BlockNumber) -> tuple[Operator, ...]:
-        registry = _View(self.ask_core, self.core, self.contracts.cross_chain_registry, block)
-        calculator = await registry.one("getOperatorTableCalculator", operator_set)
+        registry = _View(self.call_core, self.core, self.contracts.cross_chain_registry, block)
+        calculator = await registry.read_one("getOperatorTableCalculator", operator_set)
         if not any(calculator):
             detail = f"{operator_set} has no table calculator at block {block}, so EigenLayer transports no tables."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        weights = _View(self.ask_core, self.core, calculator, block)
-        members, rows = await weights.all("getOperatorSetWeights", operator_set)
+        weights = _View(self.call_core, self.core, calculator, block)
+        members, rows = await weights.read_all("getOperatorSetWeights", operator_set)
         if len(members) != len(rows):
             detail = f"{calculator} lists {len(members)} members, but the weights of {len(rows)}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        registrar = _View(self.ask_core, self.core, self.contracts.key_registrar, block)
-        operators = await all_of(
+        registrar = _View(self.call_core, self.core, self.contracts.key_registrar, block)
+        operators = await gather_or_cancel(
             self._operator(registrar, operator_set, member, row)
             for member, row in zip(members, rows, strict=True)
         )
@@ -158,7 +164,7 @@ class EigenLayerTables:
         EigenLayer's calculators omit members with zero weight. A custom calculator may list them, and then they are
         kept.
         """
-        (x1, y1), (x2, y2) = await self._key(registrar, "getBN254Key", operator_set, member)
+        (x1, y1), (x2, y2) = await self._call_registrar(registrar, "getBN254Key", operator_set, member)
         if (x1, y1) == (0, 0):
             return None
         try:
@@ -168,44 +174,44 @@ class EigenLayerTables:
         except PointError as error:
             raise ChainError(Reason.TABLE_MISMATCH, f"{member}'s key: {error.detail}") from error
 
-    async def _key(self, registrar: "_View", function: str, *arguments: Any) -> tuple[Any, ...]:
+    async def _call_registrar(self, registrar: "_View", function: str, *arguments: Any) -> tuple[Any, ...]:
         """Call the key registrar, with a concurrency limit and retries. Raises ChainError."""
         clock = asyncio.get_running_loop().time
-        async with self._turns:
-            until = clock() + PATIENCE_S
+        async with self._read_limit:
+            until = clock() + RETRY_TIMEOUT_S
             while True:
                 try:
-                    return await registrar.all(function, *arguments)
+                    return await registrar.read_all(function, *arguments)
                 except ChainError as error:
-                    if error.reason not in UNANSWERED or clock() >= until:
+                    if error.reason not in RETRYABLE_RPC_REASONS or clock() >= until:
                         raise
                 # Hold the semaphore while waiting, so that retries do not increase the load on the endpoint.
-                await asyncio.sleep(PAUSE_S)
+                await asyncio.sleep(RETRY_DELAY_S)
 
 
 @dataclass(frozen=True, slots=True)
 class _View:
     """Calls one contract's view functions at a fixed block."""
 
-    ask: AskAt
+    call: CallAtBlock
     abi: Contract
     address: Address
     block: BlockNumber | None
 
-    async def one(self, function: str, *arguments: Any) -> Any:
+    async def read_one(self, function: str, *arguments: Any) -> Any:
         """Call a view function and return its first return value. Raises ChainError."""
-        return (await self.all(function, *arguments))[0]
+        return (await self.read_all(function, *arguments))[0]
 
-    async def all(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+    async def read_all(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         """Call a view function and return all its return values. Raises ChainError."""
         where = "" if self.block is None else f" at block {self.block}"
         try:
-            return_data = await self.ask(self.address, self.abi.call(function, *arguments), self.block)
+            return_data = await self.call(self.address, self.abi.call(function, *arguments), self.block)
         except RevertedError as error:
             detail = f"{self.address} reverted on {function}{where}: {error.error_name}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
         try:
-            return self.abi.answer(function, return_data)
+            return self.abi.decode_result(function, return_data)
         except ValueError as error:
             detail = f"{self.address} returned an invalid response to {function}{where}. Is it EigenLayer's contract?"
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
@@ -213,15 +219,15 @@ class _View:
 
 async def _reference_block(updater: _View, timestamp: ReferenceTimestamp, where: str) -> BlockNumber:
     """Return the table's reference block. Raises ChainError if the table's root is disabled or missing."""
-    if not await updater.one("isRootValidByTimestamp", timestamp):
+    if not await updater.read_one("isRootValidByTimestamp", timestamp):
         raise ChainError(Reason.TABLE_DISABLED, f"{where}.")
-    block = await updater.one("getReferenceBlockNumberByTimestamp", timestamp)
+    block = await updater.read_one("getReferenceBlockNumberByTimestamp", timestamp)
     if not block:
         raise ChainError(Reason.TABLE_UNAVAILABLE, f"{where}: the table updater has no root for that time.")
     return BlockNumber(block)
 
 
-def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: AskAt) -> EigenLayerTables:
+def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: CallAtBlock) -> EigenLayerTables:
     """Create an operator table reader from the configured addresses, or from the known addresses on `chain_id`.
 
     `chain_id` is the chain that holds the stake. Raises ConfigError(INVALID_CONFIG) if the addresses are unknown.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
     from hourglass.workflow.definition import RegisteredWorkflow
 
-TABLES_EVERY_S = {1: 7 * DAY_S, 8_453: 7 * DAY_S, 11_155_111: DAY_S, 84_532: DAY_S}
+TABLE_UPDATE_INTERVAL_S = {1: 7 * DAY_S, 8_453: 7 * DAY_S, 11_155_111: DAY_S, 84_532: DAY_S}
 """How often EigenLayer publishes operator tables, by chain ID: Ethereum, Base and their testnets. Membership changes
 and slashing cause additional updates.
 """
@@ -29,7 +29,7 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
     contract = load_contract("OperatorTable")
-    verifier, newest, is_ecdsa = await _newest(chain, operator_set)
+    verifier, newest, is_ecdsa = await _latest_table_info(chain, operator_set)
     keys_end = await bn254_end(chain) if newest and not is_ecdsa else None
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     if not newest:
@@ -41,10 +41,10 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
         timestamp,
         staleness_s,
         totals,
-        await _rows(chain, operator_set, timestamp),
+        await _table_or_none(chain, operator_set, timestamp),
         keys_end,
         await root_is_disabled(chain, verifier, timestamp),
-        TABLES_EVERY_S.get(chain.chain_id, 0),
+        TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
         await max_table_age(chain) or 0,
     )
 
@@ -55,7 +55,7 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
     The state machine does not check this, so it would start a phase that can never be certified.
     """
     for operator_set in {workflow.operator_set(phase) for phase in workflow.definition.first_phases}:
-        verifier, newest, _ = await _newest(chain, operator_set)
+        verifier, newest, _ = await _latest_table_info(chain, operator_set)
         timestamp = ReferenceTimestamp(newest)
         if newest and await root_is_disabled(chain, verifier, timestamp):
             raise ChainError(Reason.TABLE_DISABLED, f"{operator_set} at {newest}, which is its latest table.")
@@ -79,17 +79,17 @@ async def max_table_age(chain: "EvmChain") -> int | None:
     return int(age_s)
 
 
-async def _newest(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
+async def _latest_table_info(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
     """Return the set's verifier, the timestamp of its latest table (0 if none), and whether it uses ECDSA keys."""
     (bn254,) = await chain.view(chain.machine, chain.state_machine, "verifier")
-    if newest := await _newest_at(chain, bn254, operator_set):
+    if newest := await _latest_timestamp(chain, bn254, operator_set):
         return bn254, newest, False
     (ecdsa,) = await chain.view(chain.machine, chain.state_machine, "ecdsaVerifier")
-    newest = await _newest_at(chain, ecdsa, operator_set)
+    newest = await _latest_timestamp(chain, ecdsa, operator_set)
     return (ecdsa, newest, True) if newest else (bn254, 0, False)
 
 
-async def _newest_at(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
+async def _latest_timestamp(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
     """Return the timestamp of the verifier's latest table for the set, or 0. Works with BN254 and ECDSA verifiers."""
     if not any(verifier):
         return 0
@@ -99,7 +99,7 @@ async def _newest_at(chain: "EvmChain", verifier: Address, operator_set: Operato
     return int(newest)
 
 
-async def _rows(
+async def _table_or_none(
     chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp
 ) -> "AnyTable | None":
     """Return the full operator table, or None if its entries are unavailable or its root is disabled."""

@@ -42,7 +42,7 @@ def slot_of(chain_id: ChainId, mailbox: Address, task: TaskCreated) -> Observati
     return task_slot(chain_id, mailbox, task.task_hash)
 
 
-def started_by(task: TaskCreated) -> PhaseStarted:
+def as_phase_started(task: TaskCreated) -> PhaseStarted:
     """Convert a `TaskCreated` event to the equivalent `PhaseStarted` event."""
     return PhaseStarted(
         execution_id=task.task_hash,

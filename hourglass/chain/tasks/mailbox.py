@@ -10,11 +10,11 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.decoding import NOT_UNDERSTOOD, Json, standing
+from hourglass.chain.decoding import DECODING_ERRORS, Json, log_position
 from hourglass.chain.deployed_contract import FollowedContract
-from hourglass.chain.endpoints.shared_reads import JointReads, all_of
+from hourglass.chain.endpoints.shared_reads import CoalescedReads, gather_or_cancel
 from hourglass.chain.port import Block
-from hourglass.chain.tasks.port import LoggedTaskEvent, StoreAbsent
+from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent
 from hourglass.chain.tasks.values import (
     MAX_TASK_SLA_S,
     TaskCreated,
@@ -51,7 +51,9 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
     """Implements `port.TaskMailbox` for a deployed TaskMailbox contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "TaskMailbox"))
-    _looking: JointReads[Address, Block] = field(default_factory=partial(JointReads, is_current=True))
+    _head_reads: CoalescedReads[Address, Block] = field(
+        default_factory=partial(CoalescedReads, requires_fresh=True)
+    )
     """In-flight reads of the head block."""
 
     @property
@@ -92,34 +94,34 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
     def logged(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:
         """Decode a `TaskCreated` or `TaskVerified` log. Returns None for other events."""
         event = task_event(name, f)
-        return None if event is None else LoggedTaskEvent(*standing(log), event)
+        return None if event is None else LoggedTaskEvent(*log_position(log), event)
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """Return a task's latest state. `as_of` and `block` come from the head block, which may be one block older."""
-        head = await self._looking.read(self.address, self.head)
+        head = await self._head_reads.read(self.address, self.head)
         found = await self.read_one("getTaskInfo", task_hash)
         try:
-            return _view(head, task_hash, found)
-        except NOT_UNDERSTOOD as error:
+            return _decode_task(head, task_hash, found)
+        except DECODING_ERRORS as error:
             detail = f"{self.address} returned an invalid response to getTaskInfo: {type(error).__name__}."
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
 
-    async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
+    async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Return the indices of the certificate's non-signers that the verifier has already cached."""
         operator_set, verifier = await self._verifier(task_hash)
         abi, at = load_contract(VERIFIER), certificate.reference_timestamp
-        non_signers = sorted(certificate.absent)
-        results = await all_of(
+        non_signers = sorted(certificate.non_signer_indices)
+        results = await gather_or_cancel(
             self.chain.view(abi, verifier, "isNonsignerCached", operator_set, at, index)
             for index in non_signers
         )
         return frozenset(index for index, (is_stored,) in zip(non_signers, results, strict=True) if is_stored)
 
-    async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
+    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
         """Build a `verifyCertificate` call that makes the verifier cache the certificate's non-signers."""
         operator_set, verifier = await self._verifier(task_hash)
         data = load_contract(VERIFIER).call("verifyCertificate", operator_set, certificate.as_tuple())
-        return StoreAbsent(verifier, data)
+        return CacheNonSigners(verifier, data)
 
     async def _verifier(self, task_hash: TaskHash) -> tuple[OperatorSetId, Address]:
         """Return the task's operator set and the address of the mailbox's BN254 verifier."""
@@ -181,7 +183,7 @@ def task_event(name: str, fields: dict[str, Any]) -> TaskEvent | None:
             return None
 
 
-def _view(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView | None:
+def _decode_task(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView | None:
     creator, created_at, avs, fee, collector, number, _, status, refunded, timestamp, config, *texts = (
         task_info
     )

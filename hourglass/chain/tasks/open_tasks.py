@@ -10,7 +10,7 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 
 @dataclass(slots=True)
-class TaskBook:
+class TaskIndex:
     """An index of a mailbox's tasks, built from its events.
 
     Finished tasks are dropped once they are safe from reorgs.
@@ -23,9 +23,9 @@ class TaskBook:
     _expired: dict[TaskHash, BlockNumber] = field(default_factory=dict)
     """Tasks past their deadline, mapped to the latest block at the time they were first seen to be expired."""
     _newest: BlockNumber = BlockNumber(0)
-    _forgotten_through: BlockNumber = BlockNumber(-1)
+    _pruned_through: BlockNumber = BlockNumber(-1)
     """The highest block whose events have been dropped."""
-    is_whole: bool = True
+    has_full_history: bool = True
     """True if all earlier events are known. If False, a task's result may be seen before its creation."""
 
     def add(self, block: BlockNumber, event: TaskEvent) -> None:
@@ -35,7 +35,7 @@ class TaskBook:
             case TaskCreated():
                 self._created[event.task_hash] = (block, event)
             case TaskVerified():
-                if event.task_hash in self._created or not self.is_whole:
+                if event.task_hash in self._created or not self.has_full_history:
                     self._verified[event.task_hash] = block
 
     def add_earlier(self, events: Sequence[tuple[BlockNumber, TaskEvent]], is_last: bool = False) -> None:
@@ -48,12 +48,12 @@ class TaskBook:
         self._verified = verified | self._verified
         self._newest = max(self._newest, *(block for block, _ in events), BlockNumber(0))
         if is_last:
-            self.is_whole = True
+            self.has_full_history = True
             self._verified = {key: block for key, block in self._verified.items() if key in self._created}
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo all events from this block onward. Raises RewindError if the retained history is too short."""
-        if first_removed <= self._forgotten_through:
+        if first_removed <= self._pruned_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         for task_hash in [key for key, block in self._verified.items() if block >= first_removed]:
             del self._verified[task_hash]
@@ -62,7 +62,7 @@ class TaskBook:
 
     def open_tasks(self, chain_time: ChainTime) -> tuple[TaskCreated, ...]:
         """Return the tasks that have no result and have not expired, in order of creation."""
-        self._forget(chain_time)
+        self._prune(chain_time)
         return tuple(task for task in self.unanswered if chain_time <= task.deadline)
 
     @property
@@ -74,7 +74,7 @@ class TaskBook:
         """Return True if the task is in the index, whether or not it is open."""
         return task_hash in self._created
 
-    def _forget(self, chain_time: ChainTime) -> None:
+    def _prune(self, chain_time: ChainTime) -> None:
         settled_by = self._newest - self.rewind_blocks
         # Keep expired tasks for a while: an endpoint may have reported a wrong time, and the next block may show that
         # the task is still open.
@@ -91,4 +91,4 @@ class TaskBook:
         ]
         for task_hash, block in over:
             del self._created[task_hash]
-            self._forgotten_through = max(self._forgotten_through, self._verified.pop(task_hash, block))
+            self._pruned_through = max(self._pruned_through, self._verified.pop(task_hash, block))

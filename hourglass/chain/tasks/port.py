@@ -22,7 +22,7 @@ class LoggedTaskEvent:
 
 
 @dataclass(frozen=True, slots=True)
-class StoreAbsent(CallContract):
+class CacheNonSigners(CallContract):
     """A `verifyCertificate` call to the BN254 verifier, which makes the verifier cache a certificate's non-signers."""
 
 
@@ -63,10 +63,10 @@ class TaskMailbox(Protocol):
         """Return a task's state, or None if the hash is unknown. Raises ChainError."""
         ...
 
-    async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
+    async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Return the certificate's non-signers that the verifier has cached, which need no proof. Raises ChainError."""
         ...
 
-    async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
+    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
         """Build the call that makes the verifier cache all of the certificate's non-signers. Raises ChainError."""
         ...

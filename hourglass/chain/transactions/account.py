@@ -11,8 +11,8 @@ from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.transactions.account_config import KeyConfig, Web3SignerConfig
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_password, read_sealed, remember_key, text_in
-from hourglass.secrets.slow_keystores import opening
+from hourglass.secrets.files import decode_secret_text, read_key_file, read_password, remember_key
+from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.workflow.identifiers import WORD_BYTES
 
 if TYPE_CHECKING:
@@ -25,12 +25,12 @@ def load_account(config: KeyConfig) -> SigningAccount:
     Raises ConfigError(KEY_UNUSABLE) if the key cannot be loaded. The error names the file but never its contents.
     """
     if config.web3signer is not None:
-        return _remote(config.web3signer)
+        return _web3signer_account(config.web3signer)
     if config.file is None:
         raise ConfigError(
             Reason.KEY_UNUSABLE, "The key settings specify no file. Set `file` or `web3signer`."
         )
-    secret = _secret(config.file, partial(read_password, config.password_file, config.password_env))
+    secret = _read_private_key(config.file, partial(read_password, config.password_file, config.password_env))
     remember_key(config.file, secret)
     try:
         return Account(address_of(secret), secret)
@@ -48,38 +48,38 @@ async def open_account(config: KeyConfig) -> SigningAccount:
     if config.web3signer is None:
         # Use a thread, because decrypting a keystore can take a minute, depending on its KDF parameters.
         return await asyncio.to_thread(load_account, config)
-    account = _remote(config.web3signer)
-    await account.prove()
+    account = _web3signer_account(config.web3signer)
+    await account.check_signer()
     return account
 
 
-def _remote(config: Web3SignerConfig) -> "Web3SignerAccount":
+def _web3signer_account(config: Web3SignerConfig) -> "Web3SignerAccount":
     # Imported lazily, because commands that use a key file do not need an HTTP client.
     from hourglass.chain.transactions.web3signer import Web3SignerAccount
 
     return Web3SignerAccount.from_config(config)
 
 
-def _secret(file: Path, password: Callable[[], str]) -> bytes:
+def _read_private_key(file: Path, password: Callable[[], str]) -> bytes:
     # Imported lazily, because read-only commands do not need the ciphers.
     from hourglass.keystores.ethereum import read_ethereum_keystore
 
-    text = text_in(file, read_sealed(file))
+    text = decode_secret_text(file, read_key_file(file))
     if not text.startswith("{"):
-        return _bare(file, text)
+        return _parse_hex_key(file, text)
     keystore, passphrase = text.encode("utf-8"), password()
     try:
-        with opening(file):
+        with warn_if_slow(file):
             return read_ethereum_keystore(keystore, passphrase)
     except ConfigError as error:
         raise ConfigError(error.reason, f"{file}: {error.detail}") from error
 
 
-def _bare(file: Path, text: str) -> bytes:
-    from hourglass.keystores.ethereum import secret_in
+def _parse_hex_key(file: Path, text: str) -> bytes:
+    from hourglass.keystores.ethereum import parse_secret
 
     try:
-        return secret_in(text)
+        return parse_secret(text)
     except (ValueError, OverflowError):
         # The exception is not chained, because the cause contains the key text.
         raise ConfigError(

@@ -4,7 +4,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
 
-from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 
 
 class Web3SignerConfig(StrictModel):
@@ -12,7 +12,7 @@ class Web3SignerConfig(StrictModel):
 
     url: str
     """The http or https URL of the Web3Signer, without credentials."""
-    address: WrittenAddress
+    address: ChecksummedAddress
     """The account's address. Every signature must recover to this address."""
     ca_file: FilePath | None = None
     """PEM file with the CA certificates for verifying the server. Default: the system's trusted certificates."""
@@ -34,7 +34,7 @@ class Web3SignerConfig(StrictModel):
         return value.rstrip("/")
 
     @model_validator(mode="after")
-    def _has_both_halves(self) -> "Web3SignerConfig":
+    def _has_valid_tls_files(self) -> "Web3SignerConfig":
         if (self.client_certificate_file is None) != (self.client_key_file is None):
             raise ValueError("set both client_certificate_file and client_key_file, or neither")
         files = (self.ca_file, self.client_certificate_file)
@@ -58,7 +58,7 @@ class KeyConfig(StrictModel):
     web3signer: Web3SignerConfig | None = None
 
     @model_validator(mode="after")
-    def _is_in_one_place(self) -> "KeyConfig":
+    def _has_exactly_one_source(self) -> "KeyConfig":
         if (self.file is None) == (self.web3signer is None):
             raise ValueError("use either file or web3signer")
         passwords = sum(source is not None for source in (self.password_file, self.password_env))

@@ -7,20 +7,20 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import accumulate
 
-from hourglass.certificate.certificates import UNSAID, Certificate
+from hourglass.certificate.certificates import CACHED_OPERATOR_INFO, Certificate
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult
 from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 
-MOST_CALLS = 16
+MAX_BATCH_CALLS = 16
 """Maximum number of calls in one batch, which leaves about a million gas for each call."""
-LEAST_CALL_GAS = 700_000
+MIN_CALL_GAS = 700_000
 """Gas for a 32-byte result with fees on the Amsterdam fork, if the verifier does not have to cache a non-signer."""
 TRANSACTION_GAS = 21_000
 BYTE_GAS = 16
 """Gas cost per byte of calldata."""
-LEAST_BYTE_GAS = 64
+FLOOR_GAS_PER_BYTE = 64
 """Minimum gas limit per byte of calldata, regardless of what the transaction executes (EIP-7976)."""
 CALL_GAS = 14_000
 """Gas overhead per batched call: the contract's BATCHED_CALL_GAS plus the ABI encoding around the calldata."""
@@ -46,20 +46,22 @@ def limits_for_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> li
         if isinstance(certificate, Certificate):
             witnesses = certificate.non_signer_witnesses
             timestamp = certificate.reference_timestamp
-            proven.update((timestamp, witness) for witness in witnesses if witness.operator_info != UNSAID)
+            proven.update(
+                (timestamp, witness) for witness in witnesses if witness.operator_info != CACHED_OPERATOR_INFO
+            )
         new_proofs.append(len(proven) - before)
-    spare = len(calls) * max(0, even_limit - LEAST_CALL_GAS)
+    spare = len(calls) * max(0, even_limit - MIN_CALL_GAS)
     per_proof = min(NON_SIGNER_LIMIT, spare // max(1, len(proven)))
     base = (len(calls) * even_limit - per_proof * len(proven)) // len(calls)
     return [base + count * per_proof for count in new_proofs]
 
 
-def gas_alone(calldata: bytes, used: int) -> int:
+def standalone_gas(calldata: bytes, used: int) -> int:
     """Return the gas that a call needs as a separate transaction, given the gas it used in a simulated batch."""
-    return max(_base_gas([calldata]) + used, TRANSACTION_GAS + LEAST_BYTE_GAS * len(calldata))
+    return max(_base_gas([calldata]) + used, TRANSACTION_GAS + FLOOR_GAS_PER_BYTE * len(calldata))
 
 
-def batch_of(
+def build_batch(
     calls: Sequence[SubmitPhaseResult], calldata: Sequence[bytes], used: Sequence[int | None]
 ) -> Batch | None:
     """Build a batch from as many successful calls as fit in one transaction. Returns None if fewer than two do.
@@ -72,7 +74,7 @@ def batch_of(
         if gas_used is None:
             continue
         added_gas = gas_used * 64 // 63 + CALL_GAS + BYTE_GAS * len(calldata[index])
-        added_floor_gas = LEAST_BYTE_GAS * (CALL_BYTES + len(calldata[index]))
+        added_floor_gas = FLOOR_GAS_PER_BYTE * (CALL_BYTES + len(calldata[index]))
         if _with_margin(max(gas + added_gas, floor_gas + added_floor_gas)) > GAS_CAP:
             # Stop here: later calls were simulated after this one, and may depend on its result or its cached
             # non-signers.
@@ -86,12 +88,12 @@ def batch_of(
     return Batch(tuple(calls[index] for index in included), limits, max(gas, floor_gas))
 
 
-def brings(sent: Call | None, call: Call) -> bool:
+def includes_call(sent: Call | None, call: Call) -> bool:
     """Return True if `sent` is this call, or a batch that contains this call."""
     return sent == call or (isinstance(sent, Batch) and call in sent.calls)
 
 
-def part_of(receipt: Receipt, sent: Call | None, call: Call) -> Receipt:
+def receipt_for_call(receipt: Receipt, sent: Call | None, call: Call) -> Receipt:
     """Extract one call's receipt from a batch's receipt: its status, its events and its share of the cost."""
     if not isinstance(sent, Batch) or sent == call:
         return receipt

@@ -4,8 +4,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote, SigningAccount
-from hourglass.chain.contract_errors import DECIDED
-from hourglass.chain.endpoints.provider_errors import least_tip_wei
+from hourglass.chain.contract_errors import FINAL_REASONS
+from hourglass.chain.endpoints.provider_errors import parse_min_tip_wei
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.nonces import (
@@ -16,14 +16,21 @@ from hourglass.chain.transactions.nonces import (
     TrackedNonce,
 )
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import Cause, as_refunded, bumped, outbidding, plan, worst_cost
+from hourglass.chain.transactions.pricing import (
+    Cause,
+    bump_fees,
+    cap_tip_to_refund,
+    max_cost_wei,
+    outbid_fees,
+    plan,
+)
 from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import TxHash
 
-MAX_SKIPPED = 16
+MAX_SKIPPED_NONCES = 16
 """Maximum number of consecutive nonces to try for one call. More rejections than this indicate a faulty endpoint."""
 
 log = Logger()
@@ -53,17 +60,17 @@ class Broadcaster:
     async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it exceeds a spending limit or is rejected."""
         if call.is_reimbursable:
-            quote = as_refunded(quote)
-        for _ in range(MAX_SKIPPED):
+            quote = cap_tip_to_refund(quote)
+        for _ in range(MAX_SKIPPED_NONCES):
             fee_plan = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)
-            self.spending.require_new(call, cause, quote, worst_cost(fee_plan), self.nonces)
+            self.spending.require_new(call, cause, quote, max_cost_wei(fee_plan), self.nonces)
             tracked = self.nonces.open_next(call, cause, loop_time())
             try:
                 await self._send(tracked, call, fee_plan)
             except ChainError as error:
                 if not tracked.transactions:
                     self.nonces.free(tracked)
-                min_tip = least_tip_wei(error.detail)
+                min_tip = parse_min_tip_wei(error.detail)
                 if fee_plan.max_priority_fee_per_gas_wei < min_tip <= self.spending.max_fee_wei:
                     # An endpoint may suggest a lower priority fee than its own mempool accepts.
                     quote = replace(quote, priority_fee_wei=min_tip)
@@ -75,14 +82,14 @@ class Broadcaster:
             else:
                 if len(self.nonces.open) == 1:
                     # Delay the first nonce check, because most transactions are mined before any action is needed.
-                    self.nonces.look_at = loop_time() + self.nonces.look_s
+                    self.nonces.next_poll_at = loop_time() + self.nonces.poll_interval_s
                 return tracked
         raise ChainError(
             Reason.NONCE_USED,
-            f"The endpoint rejected {MAX_SKIPPED} consecutive nonces, up to {self.nonces.pending - 1}.",
+            f"The endpoint rejected {MAX_SKIPPED_NONCES} consecutive nonces, up to {self.nonces.pending - 1}.",
         )
 
-    async def send_again(self, tracked: TrackedNonce, due: NonceAction) -> None:
+    async def resend(self, tracked: TrackedNonce, due: NonceAction) -> None:
         """Resend a nonce's transaction if it was dropped, or replace it with higher fees if it is stuck.
 
         A call that would now revert is abandoned instead. A later check cancels the nonce if it blocks other
@@ -103,7 +110,7 @@ class Broadcaster:
             await self._send(tracked, call, last.plan)
             return
         previous_plan, max_fee = tracked.last_plan, self.spending.max_fee_wei
-        raise_fees = outbidding if tracked.is_outbid else bumped
+        raise_fees = outbid_fees if tracked.is_outbid else bump_fees
         fee_plan = (
             raise_fees(previous_plan, gas, quote, max_fee)
             if previous_plan
@@ -116,11 +123,11 @@ class Broadcaster:
                 await self._send(tracked, last.call, last.plan)
             detail = f"The transaction's fee is already at the limit of {self.spending.max_fee_gwei:g} gwei."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
-        extra_wei = max(0, worst_cost(fee_plan) - tracked.reserved_wei)
+        extra_wei = max(0, max_cost_wei(fee_plan) - tracked.reserved_wei)
         self.spending.require(quote, extra_wei, self.nonces.reserved_wei())
         if call is not None:
             try:
-                self.spending.require_for(
+                self.spending.require_third_party_budget(
                     tracked.cause, extra_wei, self.nonces.reserved_wei(for_strangers=True)
                 )
             except ChainError as refusal:
@@ -142,14 +149,14 @@ class Broadcaster:
                 raise
             # The call may depend on an earlier pending nonce, so a revert is permanent only for the next nonce or a
             # final state.
-            is_permanent = tracked.nonce == self.nonces.mined or refusal.reason in DECIDED
+            is_permanent = tracked.nonce == self.nonces.mined or refusal.reason in FINAL_REASONS
             # The call also reverts if its own transaction has just been mined.
             if is_permanent and await self.chain.mined_nonce(self.account.address) <= tracked.nonce:
                 log.info("a transaction is pointless by now", nonce=tracked.nonce, reason=refusal.reason.code)
                 tracked.call, tracked.outcome = None, Abandoned(refusal)
             return None
 
-    async def learn_hashes(self, tracked: TrackedNonce) -> None:
+    async def recover_hashes(self, tracked: TrackedNonce) -> None:
         """Resend transactions whose sending was interrupted, to learn their hashes.
 
         Raises ChainError if the endpoint or the signer is unreachable.
@@ -159,7 +166,7 @@ class Broadcaster:
                 try:
                     transaction.tx_hash = await self._sign_and_send(transaction.call, transaction.plan)
                 except ChainError as error:
-                    if error.reason in UNANSWERED | {Reason.SIGNER_UNREACHABLE}:
+                    if error.reason in RETRYABLE_RPC_REASONS | {Reason.SIGNER_UNREACHABLE}:
                         raise
 
     async def _send(self, tracked: TrackedNonce, call: Call | None, fee_plan: TransactionPlan) -> None:
@@ -175,7 +182,7 @@ class Broadcaster:
         try:
             tx_hash = await self._sign_and_send(call, fee_plan)
         except ChainError as error:
-            if error.reason in UNANSWERED:
+            if error.reason in RETRYABLE_RPC_REASONS:
                 # The endpoint may have accepted the transaction without responding.
                 raise
             if error.reason is Reason.REPLACEMENT_UNDERPRICED:

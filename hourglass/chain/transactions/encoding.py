@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, D
 DYNAMIC_FEE = b"\x02"
 """The transaction type of EIP-1559."""
 STRING, LIST = 0x80, 0xC0
-LONGEST_SHORT = 55
+MAX_SHORT_LENGTH = 55
 """Maximum payload length that RLP encodes in the first byte."""
 Item: TypeAlias = "int | bytes | tuple[Item, ...]"
 
@@ -22,7 +22,7 @@ def rlp(item: Item) -> bytes:
     """RLP-encode an item. Integers are encoded big-endian, without leading zeros."""
     if isinstance(item, tuple):
         return _with_length(LIST, b"".join(map(rlp, item)))
-    content = _shortest(item) if isinstance(item, int) else bytes(item)
+    content = _minimal_bytes(item) if isinstance(item, int) else bytes(item)
     return content if len(content) == 1 and content[0] < STRING else _with_length(STRING, content)
 
 
@@ -46,13 +46,13 @@ def signed_transaction(transaction: Transaction, secret: bytes) -> bytes:
 
 
 def _with_length(offset: int, content: bytes) -> bytes:
-    if len(content) <= LONGEST_SHORT:
+    if len(content) <= MAX_SHORT_LENGTH:
         return bytes([offset + len(content)]) + content
-    length = _shortest(len(content))
-    return bytes([offset + LONGEST_SHORT + len(length)]) + length + content
+    length = _minimal_bytes(len(content))
+    return bytes([offset + MAX_SHORT_LENGTH + len(length)]) + length + content
 
 
-def _shortest(number: int) -> bytes:
+def _minimal_bytes(number: int) -> bytes:
     return number.to_bytes((number.bit_length() + 7) // 8, "big")
 
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.gas_limits import GAS_CAP, MOST_SIMULATED, has_run_out
+from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS, ran_out_of_gas
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.transactions.usual_gas import UsualGas
-from hourglass.chain.view_calls import UNNAMED, ContractCalls, as_bytes, as_number
+from hourglass.chain.transactions.usual_gas import GasEstimateCache
+from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, as_bytes, as_number
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -20,7 +20,7 @@ from hourglass.workflow.identifiers import Address
 if TYPE_CHECKING:
     from hourglass.chain.calls import Batch, Call, SubmitPhaseResult
 
-MAY_LACK_GAS = frozenset({Reason.CALL_REFUSED, Reason.CERTIFICATE_REJECTED})
+POSSIBLY_OUT_OF_GAS = frozenset({Reason.CALL_REFUSED, Reason.CERTIFICATE_REJECTED})
 """Reason codes that running out of gas can cause. A verifier that cannot finish its check reports a failed check."""
 
 
@@ -29,9 +29,9 @@ class GasEstimates:
     """Estimates gas for calls to one state machine and its related contracts."""
 
     calls: ContractCalls
-    _takes_batches: bool | None = field(default=None, init=False)
+    _supports_batches: bool | None = field(default=None, init=False)
     """True if the state machine has the `batch` function, or None if that has not been checked yet."""
-    usual: UsualGas = field(default_factory=UsualGas, init=False)
+    cache: GasEstimateCache = field(default_factory=GasEstimateCache, init=False)
 
     async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
         """Estimate the gas that a call needs. Raises RevertedError if the call would revert.
@@ -48,12 +48,12 @@ class GasEstimates:
         """
         from hourglass.chain.calldata import calldata, receiver_of, value_of
         from hourglass.chain.calls import CallContract, SubmitPhaseResult, Trigger
-        from hourglass.chain.transactions.batches import gas_alone
+        from hourglass.chain.transactions.batches import standalone_gas
 
         at = "pending" if after_pool else "latest"
         outcomes = await self._outcomes([call], sender, at) if isinstance(call, SubmitPhaseResult) else None
         if outcomes is not None and outcomes[0] is not None:
-            return gas_alone(calldata(self.calls.machine, call), outcomes[0])
+            return standalone_gas(calldata(self.calls.machine, call), outcomes[0])
         transaction = {
             "from": str(sender),
             "to": str(receiver_of(call, self.calls.state_machine)),
@@ -68,52 +68,50 @@ class GasEstimates:
                 simulated = await self.calls.rpc.request("eth_createAccessList", transaction, at)
         match simulated:
             case {"gasUsed": str(used), **others} if not others.get("error"):
-                return self.calls.understood(as_number, used)
+                return self.calls.decode(as_number, used)
             case _:
-                return await self._estimated(transaction, at)
+                return await self._estimate_with_rpc(transaction, at)
 
-    async def _estimated(self, transaction: dict[str, str], at: str) -> int:
+    async def _estimate_with_rpc(self, transaction: dict[str, str], at: str) -> int:
         try:
-            return self.calls.understood(
+            return self.calls.decode(
                 as_number, await self.calls.rpc.request("eth_estimateGas", transaction, at)
             )
         except RpcRefusedError as error:
             if at == "pending" and not error.is_revert:
-                return await self._estimated(transaction, "latest")
-            refusal = self.calls.refused("eth_estimateGas", error)
-            if refusal.reason not in MAY_LACK_GAS:
+                return await self._estimate_with_rpc(transaction, "latest")
+            refusal = self.calls.translate_error("eth_estimateGas", error)
+            if refusal.reason not in POSSIBLY_OUT_OF_GAS:
                 raise refusal from error
-            return await self._estimated_above_cap(transaction, at, refusal)
+            return await self._estimate_above_cap(transaction, at, refusal)
 
-    async def _estimated_above_cap(self, transaction: dict[str, str], at: str, refusal: ChainError) -> int:
+    async def _estimate_above_cap(self, transaction: dict[str, str], at: str, refusal: ChainError) -> int:
         """Estimate a call that fails with GAS_CAP by retrying with more gas. Raises `refusal` if gas is not the cause.
 
         Endpoints estimate only up to the chain's limit, but allow more for `eth_call`. A call that needs more than the
         chain allows raises RevertedError(TOO_MUCH_GAS).
         """
-        generous = transaction | {"gas": hex(MOST_SIMULATED)}
+        generous = transaction | {"gas": hex(MAX_SIMULATION_GAS)}
         try:
-            return self.calls.understood(
-                as_number, await self.calls.rpc.request("eth_estimateGas", generous, at)
-            )
+            return self.calls.decode(as_number, await self.calls.rpc.request("eth_estimateGas", generous, at))
         except RpcRefusedError:
             pass
         try:
             await self.calls.rpc.request("eth_call", generous, at)
         except RpcRefusedError:
-            if not await self._runs_out(generous, at):
+            if not await self._runs_out_of_gas(generous, at):
                 raise refusal from None
-            detail = f"The call runs out of gas even with {MOST_SIMULATED:,}."
+            detail = f"The call runs out of gas even with {MAX_SIMULATION_GAS:,}."
         else:
-            detail = f"The call succeeds with {MOST_SIMULATED:,} gas, but fails with the most that the chain allows."
-        raise RevertedError(Reason.TOO_MUCH_GAS, UNNAMED, detail)
+            detail = f"The call succeeds with {MAX_SIMULATION_GAS:,} gas, but fails with the most that the chain allows."
+        raise RevertedError(Reason.TOO_MUCH_GAS, UNNAMED_ERROR, detail)
 
-    async def _runs_out(self, transaction: dict[str, str], at: str) -> bool:
+    async def _runs_out_of_gas(self, transaction: dict[str, str], at: str) -> bool:
         """Return True if a failing call runs out of gas. Returns False if the endpoint does not report the gas used."""
         with suppress(RpcRefusedError):
             match await self.calls.rpc.request("eth_createAccessList", transaction, at):
                 case {"gasUsed": str(used), "error": str()}:
-                    return has_run_out(self.calls.understood(as_number, used))
+                    return ran_out_of_gas(self.calls.decode(as_number, used))
         return False
 
     async def batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
@@ -121,13 +119,13 @@ class GasEstimates:
 
         The simulation is skipped if recent estimates for similar calls are cached.
         """
-        from hourglass.chain.transactions.batches import batch_of
+        from hourglass.chain.transactions.batches import build_batch
 
-        outcomes: Sequence[int | None] | None = self.usual.known(calls, loop_time())
+        outcomes: Sequence[int | None] | None = self.cache.lookup(calls, loop_time())
         if outcomes is None:
             at = "pending" if any(call.is_contested for call in calls) else "latest"
             outcomes = await self._outcomes(calls, sender, at)
-        return None if outcomes is None else batch_of(calls, [call.calldata for call in calls], outcomes)
+        return None if outcomes is None else build_batch(calls, [call.calldata for call in calls], outcomes)
 
     async def _outcomes(
         self, calls: "Sequence[SubmitPhaseResult]", sender: Address, at: str
@@ -139,9 +137,9 @@ class GasEstimates:
         """
         from hourglass.chain.transactions.batches import limits_for_proofs, simulated_limit
 
-        if self._takes_batches is None:
-            self._takes_batches = await self._has_batches()
-        if not self._takes_batches:
+        if self._supports_batches is None:
+            self._supports_batches = await self._has_batches()
+        if not self._supports_batches:
             return None
         data = [call.calldata for call in calls]
         limit = simulated_limit(data)
@@ -153,7 +151,7 @@ class GasEstimates:
             if again is not None and again.count(None) < found.count(None):
                 found = again
         if found is not None:
-            self.usual.learn(calls, found, loop_time())
+            self.cache.record(calls, found, loop_time())
         return found
 
     async def _simulate_batch(
@@ -171,8 +169,8 @@ class GasEstimates:
             response = await self.calls.rpc.request("eth_call", transaction, at)
         except RpcRefusedError:
             return None
-        (outcomes,) = self.calls.understood(
-            lambda encoded: self.calls.machine.answer("batch", as_bytes(encoded)), response
+        (outcomes,) = self.calls.decode(
+            lambda encoded: self.calls.machine.decode_result("batch", as_bytes(encoded)), response
         )
         return [used if succeeded else None for succeeded, used in outcomes]
 
@@ -180,7 +178,7 @@ class GasEstimates:
         try:
             await self.calls.read("batch", [])
         except RevertedError as error:
-            if error.error_name != UNNAMED:
+            if error.error_name != UNNAMED_ERROR:
                 raise
             return False
         return True

@@ -12,17 +12,17 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult, SubmitTaskResult
-from hourglass.chain.transactions.batches import brings, part_of
+from hourglass.chain.transactions.batches import includes_call, receipt_for_call
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import Cause, worst_cost
+from hourglass.chain.transactions.pricing import Cause, max_cost_wei
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import TxHash
 
-MAX_MINED = 256
+MAX_REMEMBERED_NONCES = 256
 """Number of mined transactions to remember, so that they can be resent if a reorg removes them."""
-MAX_WAITING = 1_024
+MAX_PENDING_NONCES = 1_024
 """Maximum number of pending nonces. Mempools accept no more per account, and each gap costs a cancellation."""
-MAX_TAKEN_BACK = 64
+MAX_NONCE_ROLLBACK = 64
 """Maximum drop in the mined nonce that is accepted immediately. A larger drop is more likely an unsynced node than a
 reorg.
 """
@@ -95,7 +95,7 @@ class TrackedNonce:
     """True if the mempool rejected the last fees as too low to replace another transaction with this nonce."""
 
     @property
-    def is_over(self) -> bool:
+    def is_consumed(self) -> bool:
         """True if the transaction that consumed the nonce is known.
 
         An abandoned call does not count: it may be mined.
@@ -105,7 +105,7 @@ class TrackedNonce:
     @property
     def reserved_wei(self) -> int:
         """The maximum gas cost of this nonce in wei, given that only one of its transactions can be mined."""
-        return max((worst_cost(transaction.plan) for transaction in self.transactions), default=0)
+        return max((max_cost_wei(transaction.plan) for transaction in self.transactions), default=0)
 
 
 class NonceAction(Enum):
@@ -131,20 +131,20 @@ class NonceTracker:
     """Seconds that a nonce must be consumed without a receipt before it is attributed to another sender. The delay
     allows for a load-balanced endpoint on which one node is a block ahead.
     """
-    look_s: float = 1.0
+    poll_interval_s: float = 1.0
     """Seconds between checks of the account's nonces. A transaction that is absent from the mempool for this long is
     considered dropped.
     """
-    look_at: float = field(default=0.0, init=False)
+    next_poll_at: float = field(default=0.0, init=False)
     """The time of the next nonce check."""
     open: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     mined: int = field(default=0, init=False)
     """The lowest unmined nonce, as last reported by the chain."""
     pending: int = field(default=0, init=False)
     """The lowest nonce that was neither mined nor in the mempool, as last reported by the chain."""
-    _earlier: int | None = field(default=None, init=False)
+    _startup_nonce: int | None = field(default=None, init=False)
     """The pending nonce at startup; lower nonces belong to a previous run. None before the first read."""
-    _odd_since: float | None = field(default=None, init=False)
+    _inconsistent_since: float | None = field(default=None, init=False)
     """The time since which the chain's nonces have contradicted earlier reads."""
     _mined: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     _deferred: list[tuple[frozenset[Hashable], float]] = field(default_factory=list, init=False)
@@ -159,36 +159,38 @@ class NonceTracker:
         load balancer, a wrong value from one node is soon corrected by another, so a drop is accepted only after
         `settle_s`.
         """
-        ours = max(self.end, self._earlier or 0)
-        is_far = ours - mined > MAX_WAITING
-        if is_far or self.mined - mined > MAX_TAKEN_BACK:
-            if self._odd_since is None:
-                self._odd_since = now
-            if now - self._odd_since < self.settle_s:
+        ours = max(self.end, self._startup_nonce or 0)
+        is_far = ours - mined > MAX_PENDING_NONCES
+        if is_far or self.mined - mined > MAX_NONCE_ROLLBACK:
+            if self._inconsistent_since is None:
+                self._inconsistent_since = now
+            if now - self._inconsistent_since < self.settle_s:
                 return False
             if is_far:
                 # There is no way to tell whether this value or the earlier ones are wrong.
-                self._start_over()
+                self._reset()
         else:
-            self._odd_since = None
-        if max(ours, pending) - mined > MAX_WAITING:
+            self._inconsistent_since = None
+        if max(ours, pending) - mined > MAX_PENDING_NONCES:
             return False
         # Behind a load balancer, the node that returned `pending` may be a block behind.
         self.mined, self.pending = mined, max(mined, pending)
-        if self._earlier is None:
-            self._earlier = pending
+        if self._startup_nonce is None:
+            self._startup_nonce = pending
         return True
 
-    def _start_over(self) -> None:
+    def _reset(self) -> None:
         """Forget all transactions, and wait for those in the mempool as after a restart."""
         for records in (self.open, self._mined, self._deferred):
             records.clear()
-        self._earlier, self.mined = None, 0
+        self._startup_nonce, self.mined = None, 0
 
     @property
-    def earlier_end(self) -> int:
+    def previous_run_end(self) -> int:
         """The first nonce after a previous run's pending transactions, or 0 if all of those are mined."""
-        return self._earlier if self._earlier is not None and self.mined < self._earlier else 0
+        return (
+            self._startup_nonce if self._startup_nonce is not None and self.mined < self._startup_nonce else 0
+        )
 
     # ── Sent transactions ─────────────────────────────────────────────────────────────────────────────
 
@@ -219,7 +221,7 @@ class NonceTracker:
         tracked.outcome, tracked.mined_at = Mined(transaction, receipt), now
         self.open.pop(tracked.nonce, None)
         self._mined[tracked.nonce] = tracked
-        while len(self._mined) > MAX_MINED:
+        while len(self._mined) > MAX_REMEMBERED_NONCES:
             del self._mined[min(self._mined)]
 
     def mark_replaced(self, tracked: TrackedNonce) -> None:
@@ -228,7 +230,7 @@ class NonceTracker:
         self.open.pop(tracked.nonce, None)
 
     def reserved_wei(self, for_strangers: bool = False) -> int:
-        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `for_strangers` is set."""
+        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `third_party_budget` is set."""
         return sum(
             tracked.reserved_wei
             for tracked in self.open.values()
@@ -247,7 +249,7 @@ class NonceTracker:
             # If the receipt was already returned, the caller wants a new transaction.
             if not tracked.reported:
                 return tracked
-        for tracked in _serving(self.open, call):
+        for tracked in _with_same_purpose(self.open, call):
             if not tracked.waiters or call.is_single_use:
                 return tracked
         return None
@@ -264,20 +266,20 @@ class NonceTracker:
 
     def _successes(self, call: Call) -> Iterator[TrackedNonce]:
         """Iterate over the mined nonces in which this call succeeded."""
-        for tracked in _serving(self._mined, call):
+        for tracked in _with_same_purpose(self._mined, call):
             match tracked.outcome:
                 case Mined(SentTransaction(sent), receipt) if (
-                    brings(sent, call) and part_of(receipt, sent, call).succeeded
+                    includes_call(sent, call) and receipt_for_call(receipt, sent, call).succeeded
                 ):
                     yield tracked
 
-    def defers(self, call: Call, now: float) -> bool:
+    def should_defer(self, call: Call, now: float) -> bool:
         """Return True to wait for another sender's pending transaction that makes this call redundant.
 
         The wait is limited to `patience_s`, because that transaction may never be mined.
         """
         recent = now - 10 * self.patience_s
-        self._deferred = [entry for entry in self._deferred if entry[1] > recent][-MAX_MINED:]
+        self._deferred = [entry for entry in self._deferred if entry[1] > recent][-MAX_REMEMBERED_NONCES:]
         purposes = _purposes(call)
         since = next((since for entry, since in self._deferred if entry == purposes), None)
         if since is None:
@@ -292,13 +294,13 @@ class NonceTracker:
 
         A pending nonce is resent only if a caller waits for it or for a later nonce, or if it is below `awaited_below`.
         """
-        self._take_up(awaited_below, now)
+        self._track_unmined(awaited_below, now)
         awaited = max((entry.nonce + 1 for entry in self.open.values() if entry.waiters), default=0)
         awaited = max(awaited, awaited_below)
         found = ((self.open[nonce], self._due(self.open[nonce], now, awaited)) for nonce in sorted(self.open))
         return [(tracked, action) for tracked, action in found if action is not None]
 
-    def _take_up(self, until: int, now: float) -> None:
+    def _track_unmined(self, until: int, now: float) -> None:
         """Track every unmined nonce up to our highest or `until`, including reorged nonces, leftovers and gaps."""
         for nonce in [nonce for nonce in self._mined if nonce >= self.mined]:
             tracked = self._mined.pop(nonce)
@@ -318,7 +320,7 @@ class NonceTracker:
             return None
         # Some endpoints never report their mempool, so back off: the longer a nonce has been pending, the later the
         # resend.
-        grace_s = max(self.look_s, tracked.sent_at - tracked.since)
+        grace_s = max(self.poll_interval_s, tracked.sent_at - tracked.since)
         if self.pending <= tracked.nonce and now - tracked.sent_at >= grace_s:
             return NonceAction.MISSING
         sent = tracked.transactions
@@ -328,7 +330,7 @@ class NonceTracker:
         return None
 
 
-def _serving(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:
+def _with_same_purpose(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:
     """Iterate over the nonces that share a purpose with this call."""
     purposes = _purposes(call)
     return (tracked for tracked in nonces.values() if not purposes.isdisjoint(tracked.purposes))

@@ -4,14 +4,14 @@ from dataclasses import replace
 from enum import Enum
 
 from hourglass.chain.calls import FeeQuote
-from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT, MOST_SIMULATED
+from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT, MAX_SIMULATION_GAS
 from hourglass.chain.transactions.plan import TransactionPlan
 
 BASE_FEE_GROWTH = 2
 """Headroom factor for the base fee, which takes about six full blocks to double (EIP-1559)."""
 BUMP_PERMILLE = 1_125
 """Fee multiplier for replacing a stuck transaction, in thousandths."""
-LEAST_BUMP_PERMILLE = 1_100
+MIN_BUMP_PERMILLE = 1_100
 """Minimum multiplier that nodes require on both fees of a replacement, in thousandths."""
 LOWEST_REFUNDED_TIP_WEI, HIGHEST_REFUNDED_TIP_WEI = 10**8, 2 * 10**9
 """Bounds of the priority fee that contracts reimburse, which follows the base fee. See
@@ -46,36 +46,36 @@ def refunded_tip(base_fee_wei: int) -> int:
     return min(max(base_fee_wei, LOWEST_REFUNDED_TIP_WEI), HIGHEST_REFUNDED_TIP_WEI)
 
 
-def as_refunded(quote: FeeQuote) -> FeeQuote:
+def cap_tip_to_refund(quote: FeeQuote) -> FeeQuote:
     """Cap a quote's priority fee at the amount that contracts reimburse. For calls that can wait a block or two."""
     return replace(quote, priority_fee_wei=min(quote.priority_fee_wei, refunded_tip(quote.base_fee_wei)))
 
 
 def _gas_limit(estimate: int) -> int:
     """Add a margin to an estimate. Exceed GAS_CAP only if needed, because the fee vault cannot measure gas above it."""
-    ceiling = GAS_CAP if estimate <= GAS_CAP else MOST_SIMULATED
+    ceiling = GAS_CAP if estimate <= GAS_CAP else MAX_SIMULATION_GAS
     return min(estimate * (100 + GAS_MARGIN_PERCENT) // 100, ceiling)
 
 
-def bumped(
+def bump_fees(
     before: TransactionPlan, gas_estimate: int, quote: FeeQuote, max_fee_wei: int
 ) -> TransactionPlan | None:
     """Compute higher fees to replace a transaction. Returns None if `max_fee_wei` rules out a valid replacement."""
     fresh = plan(before.nonce, gas_estimate, quote, max_fee_wei)
     priority = max(
-        _raised(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei
+        _raise_fee(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei
     )
-    fee = max(_raised(before.max_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_fee_per_gas_wei, priority)
+    fee = max(_raise_fee(before.max_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_fee_per_gas_wei, priority)
     fee = min(fee, max_fee_wei)
     priority = min(priority, fee)
-    if fee < _raised(before.max_fee_per_gas_wei, LEAST_BUMP_PERMILLE):
+    if fee < _raise_fee(before.max_fee_per_gas_wei, MIN_BUMP_PERMILLE):
         return None
-    if priority < _raised(before.max_priority_fee_per_gas_wei, LEAST_BUMP_PERMILLE):
+    if priority < _raise_fee(before.max_priority_fee_per_gas_wei, MIN_BUMP_PERMILLE):
         return None
     return TransactionPlan(before.nonce, fresh.gas_limit, fee, priority)
 
 
-def outbidding(
+def outbid_fees(
     before: TransactionPlan, gas_estimate: int, quote: FeeQuote, max_fee_wei: int
 ) -> TransactionPlan | None:
     """Compute fees to replace another sender's transaction with the same nonce, whose fees are higher but unknown.
@@ -89,11 +89,11 @@ def outbidding(
     return TransactionPlan(before.nonce, fresh.gas_limit, fee, fee)
 
 
-def worst_cost(fee_plan: TransactionPlan) -> int:
+def max_cost_wei(fee_plan: TransactionPlan) -> int:
     """Return the maximum gas cost of a transaction, in wei."""
     return fee_plan.gas_limit * fee_plan.max_fee_per_gas_wei
 
 
-def _raised(wei: int, permille: int) -> int:
+def _raise_fee(wei: int, permille: int) -> int:
     """Multiply a fee, rounding up and adding at least one wei, because nodes require a strictly higher fee."""
     return max(-(-wei * permille // 1_000), wei + 1)

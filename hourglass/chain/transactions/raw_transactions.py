@@ -9,14 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from hourglass.chain import decoding
-from hourglass.chain.endpoints.provider_errors import holds_it_already
+from hourglass.chain.endpoints.provider_errors import is_already_known
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.endpoints.shared_reads import JointReads
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.view_calls import ContractCalls, as_bytes, as_number
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError, SignerError
-from hourglass.reasons import UNANSWERED
+from hourglass.reasons import RETRYABLE_RPC_REASONS
 from hourglass.workflow.identifiers import Address, TxHash
 
 if TYPE_CHECKING:
@@ -27,18 +27,20 @@ log = Logger()
 
 
 @dataclass
-class Submission:
+class TransactionSubmitter:
     """The RPC calls for sending transactions. `sender.py` decides what to send and when."""
 
     calls: ContractCalls
     _vaults: set[Address] = field(default_factory=set, init=False)
     """The state machine's fee vaults that have appeared in receipts."""
-    _mining: "JointReads[TxHash, Receipt | None]" = field(default_factory=JointReads, init=False)
+    _receipt_reads: "CoalescedReads[TxHash, Receipt | None]" = field(
+        default_factory=CoalescedReads, init=False
+    )
     """In-flight receipt reads, by transaction hash."""
 
     async def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting pending transactions."""
-        return await self.calls.answer(as_number, "eth_getTransactionCount", str(address), "pending")
+        return await self.calls.request_decoded(as_number, "eth_getTransactionCount", str(address), "pending")
 
     async def mined_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting only mined transactions.
@@ -48,7 +50,7 @@ class Submission:
         """
         _, mined = await asyncio.gather(
             self.calls.check_id(),
-            self.calls.answer(as_number, "eth_getTransactionCount", str(address), "latest"),
+            self.calls.request_decoded(as_number, "eth_getTransactionCount", str(address), "latest"),
         )
         return mined
 
@@ -57,11 +59,12 @@ class Submission:
         from hourglass.chain.calls import FeeQuote
 
         base, advised = await asyncio.gather(
-            self.calls.answer(_base_fee, "eth_getBlockByNumber", "latest", False), self._priority_fee()
+            self.calls.request_decoded(_base_fee, "eth_getBlockByNumber", "latest", False),
+            self._priority_fee(),
         )
         if advised is None:
             # A legacy gas price is the sum of the base fee and the priority fee.
-            advised = max(0, await self.calls.answer(as_number, "eth_gasPrice") - base)
+            advised = max(0, await self.calls.request_decoded(as_number, "eth_gasPrice") - base)
         return FeeQuote(base, advised)
 
     async def new_slot_gas(self) -> int:
@@ -73,7 +76,7 @@ class Submission:
     async def _priority_fee(self) -> int | None:
         """Return the endpoint's suggested priority fee, or None if it does not support the method."""
         try:
-            return self.calls.understood(as_number, await self.calls.rpc.request("eth_maxPriorityFeePerGas"))
+            return self.calls.decode(as_number, await self.calls.rpc.request("eth_maxPriorityFeePerGas"))
         except RpcRefusedError:
             return None
 
@@ -95,39 +98,37 @@ class Submission:
             await self.calls.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
         except RpcRefusedError as error:
             # On a resend, the endpoint may report the nonce as used when it was used by this same transaction.
-            if not holds_it_already(str(error)) and not await self._may_have(tx_hash):
-                raise self.calls.refused("eth_sendRawTransaction", error) from error
+            if not is_already_known(str(error)) and not await self._may_have_transaction(tx_hash):
+                raise self.calls.translate_error("eth_sendRawTransaction", error) from error
         except ChainError as error:
             log.warning("no answer to a transaction", reason=error.reason.code, detail=error.detail)
         return tx_hash
 
-    async def _may_have(self, tx_hash: TxHash) -> bool:
+    async def _may_have_transaction(self, tx_hash: TxHash) -> bool:
         """Return True if the endpoint has the transaction or does not respond.
 
         Guessing False could send a call twice.
         """
         try:
-            return await self.calls.ask("eth_getTransactionByHash", "0x" + tx_hash.hex()) is not None
+            return await self.calls.request("eth_getTransactionByHash", "0x" + tx_hash.hex()) is not None
         except ChainError as error:
-            return error.reason in UNANSWERED
+            return error.reason in RETRYABLE_RPC_REASONS
 
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
         """Return a transaction's receipt, or None if it is not mined. Concurrent callers share one request."""
-        return await self._mining.read(tx_hash, partial(self._read_receipt, tx_hash))
+        return await self._receipt_reads.read(tx_hash, partial(self._read_receipt, tx_hash))
 
     async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
         from hourglass.chain.fees.credits import credited_wei
         from hourglass.chain.receipts import receipt_of
 
-        found = await self.calls.ask("eth_getTransactionReceipt", "0x" + tx_hash.hex())
+        found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if found is None:
             return None
-        receipt = self.calls.understood(
-            partial(receipt_of, self.calls.machine, self.calls.state_machine), found
-        )
+        receipt = self.calls.decode(partial(receipt_of, self.calls.machine, self.calls.state_machine), found)
         try:
             credited = await credited_wei(found, self._vaults, self._fee_vault)
-        except (RevertedError, *decoding.NOT_UNDERSTOOD):
+        except (RevertedError, *decoding.DECODING_ERRORS):
             # Any contract can emit an event that resembles a credit, even if there is no fee vault.
             credited = 0
         return replace(receipt, credited_wei=credited)
@@ -138,11 +139,11 @@ class Submission:
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None if the endpoint does not have the transaction."""
-        found = await self.calls.ask("eth_getTransactionByHash", "0x" + tx_hash.hex())
+        found = await self.calls.request("eth_getTransactionByHash", "0x" + tx_hash.hex())
         return (
             None
             if found is None
-            else self.calls.understood(lambda transaction: as_bytes(transaction["input"]), found)
+            else self.calls.decode(lambda transaction: as_bytes(transaction["input"]), found)
         )
 
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from hourglass.chain.endpoints.shared_reads import JointReads
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.broadcasting import Broadcaster
 from hourglass.chain.transactions.nonces import NonceAction, Outcome, TrackedNonce
@@ -26,60 +26,60 @@ class TransactionMonitor:
     broadcaster: Broadcaster
     lock: asyncio.Lock
     """The lock that must be held to act on the account's nonces."""
-    obstacle: str = field(default="", init=False)
+    last_error: str = field(default="", init=False)
     """The last error that prevented a nonce check or action, for use in timeout messages."""
     _mining_s: float = field(default=0.0, init=False)
     """Seconds from sending the most recent transaction until its receipt was seen."""
-    _reading: JointReads[int, None] = field(default_factory=JointReads, init=False)
+    _receipt_reads: CoalescedReads[int, None] = field(default_factory=CoalescedReads, init=False)
     """In-flight receipt reads, by nonce."""
 
     async def outcome(self, tracked: TrackedNonce) -> Outcome:
         """Wait for the outcome of a nonce's call and return it."""
         nonces = self.broadcaster.nonces
         # Most transactions take about as long as the previous one, so polling much earlier wastes requests.
-        delay = max(RECEIPT_POLL_S, min(self._mining_s, nonces.look_s) / 4)
+        delay = max(RECEIPT_POLL_S, min(self._mining_s, nonces.poll_interval_s) / 4)
         while True:
             # Poll for the receipt only at first, then rely on the shared nonce check. Many callers polling separately
             # would exhaust the endpoint's rate limit.
-            if tracked.outcome is None and delay < nonces.look_s:
+            if tracked.outcome is None and delay < nonces.poll_interval_s:
                 try:
                     # Callers whose results are in the same batch share one receipt request.
-                    await self._reading.read(tracked.nonce, partial(self._read_receipts, tracked))
+                    await self._receipt_reads.read(tracked.nonce, partial(self._read_receipts, tracked))
                 except ChainError as error:
                     # Keep waiting, because the transaction is in flight even if the endpoint fails.
-                    self.obstacle = str(error)
+                    self.last_error = str(error)
             if tracked.outcome is None:
-                await self.look()
+                await self.check_nonces()
             if tracked.outcome is not None:
                 return tracked.outcome
             await asyncio.sleep(delay)
-            delay = min(delay * RECEIPT_POLL_GROWTH, nonces.look_s)
+            delay = min(delay * RECEIPT_POLL_GROWTH, nonces.poll_interval_s)
 
-    async def await_earlier_run(self) -> None:
+    async def await_previous_run(self) -> None:
         """Wait until all pending transactions of a previous run are mined or cancelled."""
         nonces, account = self.broadcaster.nonces, self.broadcaster.account
         log.info("transactions of an earlier run are under way", account=str(account.address))
-        while nonces.earlier_end:
-            await self.look(nonces.earlier_end)
-            if nonces.earlier_end:
-                await asyncio.sleep(nonces.look_s)
+        while nonces.previous_run_end:
+            await self.check_nonces(nonces.previous_run_end)
+            if nonces.previous_run_end:
+                await asyncio.sleep(nonces.poll_interval_s)
 
-    async def look(self, awaited_below: int = 0) -> None:
+    async def check_nonces(self, awaited_below: int = 0) -> None:
         """Read the account's nonces and take any action that is due, unless the last check was too recent."""
         nonces = self.broadcaster.nonces
-        if loop_time() < nonces.look_at:
+        if loop_time() < nonces.next_poll_at:
             return
         async with self.lock:
-            if loop_time() < nonces.look_at:
+            if loop_time() < nonces.next_poll_at:
                 return
-            self.obstacle = ""
+            self.last_error = ""
             try:
                 await self.read_nonces()
                 await self._act(nonces.due(loop_time(), awaited_below))
             except ChainError as error:
-                self.obstacle = str(error)
+                self.last_error = str(error)
             finally:
-                nonces.look_at = loop_time() + nonces.look_s
+                nonces.next_poll_at = loop_time() + nonces.poll_interval_s
 
     async def read_nonces(self) -> None:
         """Read the account's mined and pending nonces.
@@ -108,15 +108,15 @@ class TransactionMonitor:
         for tracked, action in due:
             try:
                 if action in (NonceAction.MISSING, NonceAction.STUCK):
-                    await self.broadcaster.send_again(tracked, action)
+                    await self.broadcaster.resend(tracked, action)
                     continue
-                await self.broadcaster.learn_hashes(tracked)
+                await self.broadcaster.recover_hashes(tracked)
                 await self._read_receipts(tracked)
-                if action is NonceAction.SETTLED and not tracked.is_over:
+                if action is NonceAction.SETTLED and not tracked.is_consumed:
                     log.warning("a nonce was used by somebody else", nonce=tracked.nonce)
                     self.broadcaster.nonces.mark_replaced(tracked)
             except ChainError as error:
-                self.obstacle = str(error)
+                self.last_error = str(error)
 
     async def _read_receipts(self, tracked: TrackedNonce) -> None:
         """Fetch the receipts of a nonce's transactions, and record the one that was mined. Raises ChainError."""
@@ -124,10 +124,10 @@ class TransactionMonitor:
             if transaction.tx_hash is None:
                 continue
             receipt = await self.broadcaster.chain.receipt(transaction.tx_hash)
-            if receipt is not None and not tracked.is_over:
+            if receipt is not None and not tracked.is_consumed:
                 if not tracked.is_counted:
                     self._mining_s = loop_time() - tracked.sent_at
                 self.broadcaster.spending.count(tracked, transaction, receipt)
                 self.broadcaster.nonces.mark_mined(tracked, transaction, receipt, loop_time())
-            if tracked.is_over:
+            if tracked.is_consumed:
                 return

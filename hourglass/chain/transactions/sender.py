@@ -13,10 +13,10 @@ from typing import Self, assert_never
 
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.batches import MOST_CALLS, brings, part_of
+from hourglass.chain.transactions.batches import MAX_BATCH_CALLS, includes_call, receipt_for_call
 from hourglass.chain.transactions.broadcasting import Broadcaster
 from hourglass.chain.transactions.nonces import (
     Abandoned,
@@ -32,26 +32,26 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 
 WEI_PER_ETHER = 10**18
-CAPPED = (Reason.SPEND_CAPPED, Reason.STRANGERS_CAPPED)
-PRICE_S = 0.5
+SPENDING_LIMIT_REASONS = (Reason.SPEND_CAPPED, Reason.STRANGERS_CAPPED)
+FEE_QUOTE_TTL_S = 0.5
 """Seconds for which a fee quote is cached. The base fee grows at most 12.5% per block, and transactions allow for
 double.
 """
 
-Sending = TrackedNonce | ChainError | None
+SendResult = TrackedNonce | ChainError | None
 """The result of trying to send a call: its nonce, an error, or None if a previous run's transactions must finish first.
 """
 
 
 @dataclass(slots=True, eq=False)
-class _Group:
+class _PendingBatch:
     """Phase results that queue while another transaction is being sent, and are then batched.
 
     Batching adds no delay.
     """
 
     calls: list[Call] = field(default_factory=list)
-    task: asyncio.Task[list[Sending]] = field(init=False)
+    task: asyncio.Task[list[SendResult]] = field(init=False)
     waiters: int = 0
 
 
@@ -75,18 +75,18 @@ class TransactionSender:
     """Prices, signs and sends transactions, their replacements and cancellations."""
     _monitor: TransactionMonitor = field(init=False)
     """Polls for receipts, and resends or cancels transactions when due."""
-    _next: dict[Cause, _Group] = field(default_factory=dict, init=False)
+    _pending_batches: dict[Cause, _PendingBatch] = field(default_factory=dict, init=False)
     """The results queued for the next batch, by cause. Sponsored and third-party results never share a transaction,
     because each has its own spending limit.
     """
-    _fees: RecentRead[FeeQuote] = field(init=False)
+    _fees: CachedRead[FeeQuote] = field(init=False)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock, init=False)
     """The lock that must be held to act on the account's nonces."""
 
     def __post_init__(self) -> None:
         self._broadcaster = Broadcaster(self.chain, self.account, self.nonces, self.spending)
         self._monitor = TransactionMonitor(self._broadcaster, self._lock)
-        self._fees = RecentRead(self.chain.fees, PRICE_S)
+        self._fees = CachedRead(self.chain.fees, FEE_QUOTE_TTL_S)
 
     @classmethod
     def from_config(
@@ -105,7 +105,7 @@ class TransactionSender:
             spending=Spending(
                 max_fee_gwei=config.max_fee_gwei,
                 budget=Budget(_in_wei(config.budget_ether_per_day)),
-                for_strangers=Budget(_in_wei(strangers_ether_per_day)),
+                third_party_budget=Budget(_in_wei(strangers_ether_per_day)),
             ),
         )
 
@@ -129,26 +129,26 @@ class TransactionSender:
         except TimeoutError as error:
             detail = (
                 f"The transaction was not mined within {self.timeout_s:.0f} s, but may still be mined. "
-                f"{self._monitor.obstacle}"
+                f"{self._monitor.last_error}"
             )
             raise ChainError(Reason.TRANSACTION_FAILED, detail.rstrip()) from error
 
     async def _send(self, call: Call, cause: Cause) -> Receipt:
         while True:
-            self.spending.require_room(cause)
+            self.spending.require_not_capped(cause)
             if isinstance(call, SubmitPhaseResult):
                 tracked = await self._send_in_group(call, cause)
             else:
                 async with self._lock:
                     (tracked,) = await self._send_together([call], cause)
             if isinstance(tracked, ChainError):
-                if tracked.reason in CAPPED:
+                if tracked.reason in SPENDING_LIMIT_REASONS:
                     # Abandoned transactions reserve part of the budget until their nonces are consumed, so resolve
                     # them.
-                    await self._monitor.look(self.nonces.end)
+                    await self._monitor.check_nonces(self.nonces.end)
                 raise tracked
             if tracked is None:
-                await self._monitor.await_earlier_run()
+                await self._monitor.await_previous_run()
                 continue
             reported = tracked.reported
             tracked.waiters += 1
@@ -160,10 +160,12 @@ class TransactionSender:
                 case Mined(_, receipt) if receipt == reported and not call.is_single_use:
                     # There was no reorg, only a lagging endpoint. This receipt belongs to an earlier request, so send
                     # the call again.
-                    await asyncio.sleep(self.nonces.look_s)
-                case Mined(transaction, receipt) if brings(transaction.call, call):
+                    await asyncio.sleep(self.nonces.poll_interval_s)
+                case Mined(transaction, receipt) if includes_call(transaction.call, call):
                     tracked.reported = receipt
-                    return await self._judged(call, part_of(receipt, transaction.call, call))
+                    return await self._require_success(
+                        call, receipt_for_call(receipt, transaction.call, call)
+                    )
                 case Mined() | Replaced():
                     # Simulate again, because the call may no longer be needed, then send it with the next nonce.
                     continue
@@ -172,7 +174,7 @@ class TransactionSender:
                 case other:
                     assert_never(other)
 
-    async def _judged(self, call: Call, receipt: Receipt) -> Receipt:
+    async def _require_success(self, call: Call, receipt: Receipt) -> Receipt:
         """Return the receipt if the call succeeded. Otherwise raise RevertedError with the revert reason."""
         if receipt.succeeded:
             return receipt
@@ -190,11 +192,11 @@ class TransactionSender:
         refusal.was_mined = True
         raise refusal
 
-    async def _send_in_group(self, call: Call, cause: Cause) -> Sending:
+    async def _send_in_group(self, call: Call, cause: Cause) -> SendResult:
         """Add a call to the next batch and return the result of sending it. A batch with no waiters is cancelled."""
-        group = self._next.get(cause)
-        if group is None or len(group.calls) >= MOST_CALLS:
-            group = self._next[cause] = _Group()
+        group = self._pending_batches.get(cause)
+        if group is None or len(group.calls) >= MAX_BATCH_CALLS:
+            group = self._pending_batches[cause] = _PendingBatch()
             group.task = asyncio.create_task(self._send_group(group, cause))
         if call not in group.calls:
             group.calls.append(call)
@@ -205,19 +207,19 @@ class TransactionSender:
         finally:
             group.waiters -= 1
             if not group.waiters:
-                self._close(group, cause)
+                self._close_batch(group, cause)
                 group.task.cancel()
 
-    async def _send_group(self, group: _Group, cause: Cause) -> list[Sending]:
+    async def _send_group(self, group: _PendingBatch, cause: Cause) -> list[SendResult]:
         async with self._lock:
-            self._close(group, cause)
+            self._close_batch(group, cause)
             return await self._send_together(group.calls, cause)
 
-    def _close(self, group: _Group, cause: Cause) -> None:
-        if self._next.get(cause) is group:
-            del self._next[cause]
+    def _close_batch(self, group: _PendingBatch, cause: Cause) -> None:
+        if self._pending_batches.get(cause) is group:
+            del self._pending_batches[cause]
 
-    async def _send_together(self, calls: Sequence[Call], cause: Cause) -> list[Sending]:
+    async def _send_together(self, calls: Sequence[Call], cause: Cause) -> list[SendResult]:
         """Send the calls, batched where possible, and return the result for each. The caller must hold the lock.
 
         Raises ChainError if the account's nonces cannot be read.
@@ -225,23 +227,23 @@ class TransactionSender:
         # Read the nonces every time. After a reorg, a cached nonce would leave a gap, and a reorged call could be sent
         # twice.
         (batch, simulated), quote, _ = await asyncio.gather(
-            self._simulated_together(calls), self._fees.read(), self._monitor.read_nonces()
+            self._simulate_batch(calls), self._fees.read(), self._monitor.read_nonces()
         )
         await self._monitor.settle()
-        shared: Sending = None
-        if batch is not None and not self.nonces.earlier_end:
-            shared = await self._caught(self._broadcaster.send_new(batch, batch.gas, quote, cause))
-            if isinstance(shared, ChainError) and shared.reason in CAPPED:
+        shared: SendResult = None
+        if batch is not None and not self.nonces.previous_run_end:
+            shared = await self._capture_error(self._broadcaster.send_new(batch, batch.gas, quote, cause))
+            if isinstance(shared, ChainError) and shared.reason in SPENDING_LIMIT_REASONS:
                 # The batch exceeds a spending limit, but individual calls may not.
-                batch, simulated = None, [await self._simulated(call) for call in calls]
+                batch, simulated = None, [await self._simulate(call) for call in calls]
         return [
             shared
-            if batch is not None and brings(batch, call)
-            else await self._caught(self._send_alone(call, gas, quote, cause))
+            if batch is not None and includes_call(batch, call)
+            else await self._capture_error(self._send_alone(call, gas, quote, cause))
             for call, gas in zip(calls, simulated, strict=True)
         ]
 
-    async def _caught(self, sending: Awaitable[TrackedNonce | None]) -> Sending:
+    async def _capture_error(self, sending: Awaitable[TrackedNonce | None]) -> SendResult:
         """Await a send and return any ChainError as a value, so that one failed call does not affect the others."""
         try:
             return await sending
@@ -264,24 +266,22 @@ class TransactionSender:
                 tracked.outcome = None
                 if cause is Cause.CREATOR:
                     tracked.cause = cause
-                if not brings(tracked.call, call):
+                if not includes_call(tracked.call, call):
                     tracked.call = call
-                self.nonces.look_at = loop_time()
+                self.nonces.next_poll_at = loop_time()
             return tracked
-        if self.nonces.earlier_end:
+        if self.nonces.previous_run_end:
             await self.chain.estimate_gas(call, self.account.address)
             return None
         if isinstance(simulated, RevertedError):
-            if self.nonces.defers(call, loop_time()):
+            if self.nonces.should_defer(call, loop_time()):
                 simulated.is_foretold = True
                 raise simulated
             simulated = await self._broadcaster.estimate(call)
         just_mined = self.nonces.just_mined(call, loop_time())
         return just_mined or await self._broadcaster.send_new(call, simulated, quote, cause)
 
-    async def _simulated_together(
-        self, calls: Sequence[Call]
-    ) -> tuple[Batch | None, list[int | RevertedError]]:
+    async def _simulate_batch(self, calls: Sequence[Call]) -> tuple[Batch | None, list[int | RevertedError]]:
         """Simulate the calls. Return a batch of those that can share a transaction, and each call's gas or revert."""
         batch = None
         new = [
@@ -293,13 +293,13 @@ class TransactionSender:
         ]
         if len(new) > 1:
             batch = await self.chain.batch(sorted(new, key=attrgetter("place")), self.account.address)
-        alone = [call for call in calls if batch is None or not brings(batch, call)]
-        found = iter(await asyncio.gather(*map(self._simulated, alone)))
+        alone = [call for call in calls if batch is None or not includes_call(batch, call)]
+        found = iter(await asyncio.gather(*map(self._simulate, alone)))
         return batch, [
-            batch.gas if batch is not None and brings(batch, call) else next(found) for call in calls
+            batch.gas if batch is not None and includes_call(batch, call) else next(found) for call in calls
         ]
 
-    async def _simulated(self, call: Call) -> int | RevertedError:
+    async def _simulate(self, call: Call) -> int | RevertedError:
         """Return a call's gas estimate or its revert.
 
         Unless the call is an uncontested result, it is simulated after pending transactions, to detect that another

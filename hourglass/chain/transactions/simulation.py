@@ -8,8 +8,8 @@ from hourglass.chain.calldata import calldata, receiver_of, value_of
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contract_errors import reason_of
-from hourglass.chain.decoding import NOT_UNDERSTOOD, in_words
-from hourglass.chain.gas_limits import has_run_out
+from hourglass.chain.decoding import DECODING_ERRORS, format_contract_error
+from hourglass.chain.gas_limits import ran_out_of_gas
 from hourglass.chain.simulated_block import simulate_block
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import Address
 
 
 @dataclass(frozen=True, slots=True)
-class Simulated:
+class SimulatedCall:
     """The outcome of one simulated call."""
 
     gas_used: int
@@ -25,7 +25,9 @@ class Simulated:
     """The revert error, or None if the call succeeded."""
 
 
-async def simulate(chain: EvmChain, calls: Sequence[Call], sender: Address) -> tuple[Simulated, ...] | None:
+async def simulate(
+    chain: EvmChain, calls: Sequence[Call], sender: Address
+) -> tuple[SimulatedCall, ...] | None:
     """Simulate the calls in one block on top of the latest block, using `eth_simulateV1`.
 
     Returns None if the endpoint lacks the method, rejects the request or returns a malformed response. Raises
@@ -42,20 +44,20 @@ async def simulate(chain: EvmChain, calls: Sequence[Call], sender: Address) -> t
     ]
     outcomes = await simulate_block(chain.rpc, transactions)
     try:
-        return None if outcomes is None else tuple(_simulated(chain, outcome) for outcome in outcomes)
-    except NOT_UNDERSTOOD:
+        return None if outcomes is None else tuple(_decode_outcome(chain, outcome) for outcome in outcomes)
+    except DECODING_ERRORS:
         return None
 
 
-def _simulated(chain: EvmChain, outcome: dict[str, Any]) -> Simulated:
+def _decode_outcome(chain: EvmChain, outcome: dict[str, Any]) -> SimulatedCall:
     gas_used = int(outcome["gasUsed"], 16)
     if int(outcome["status"], 16):
-        return Simulated(gas_used, None)
+        return SimulatedCall(gas_used, None)
     error = outcome.get("error") or {}
     data = error.get("data") or outcome.get("returnData") or "0x"
     name, fields = chain.machine.error(bytes.fromhex(data[2:]))
-    detail = in_words(name, fields) if name else str(error.get("message", "no reason given"))
+    detail = format_contract_error(name, fields) if name else str(error.get("message", "no reason given"))
     reason = reason_of(name, fields)
-    if not name and has_run_out(gas_used):
+    if not name and ran_out_of_gas(gas_used):
         reason = Reason.TOO_MUCH_GAS
-    return Simulated(gas_used, RevertedError(reason, name or "unknown", detail))
+    return SimulatedCall(gas_used, RevertedError(reason, name or "unknown", detail))

@@ -21,7 +21,7 @@ DAY_S = 86_400.0
 MINUTE_S = 60.0
 MAX_NONCES = 1_024
 """Number of recent transactions whose costs are tracked individually. This is more than a reorg can remove."""
-CAPPED_S = 30.0
+CAPPED_COOLDOWN_S = 30.0
 """Seconds for which third-party calls are rejected without simulation after their limit is hit. Thousands may be
 waiting, and simulating each costs RPC requests.
 """
@@ -75,7 +75,7 @@ class Spending:
     """Upper limit on the fee per gas, in gwei."""
     budget: Budget = field(default_factory=Budget)
     """The 24-hour limit on gas costs, net of the fee vault's reimbursements."""
-    for_strangers: Budget = field(default_factory=Budget)
+    third_party_budget: Budget = field(default_factory=Budget)
     """The 24-hour limit on gas costs caused by third parties."""
     gas_used: int = field(default=0, init=False)
     """Total gas of this process's mined transactions, including cancellations and reverted transactions."""
@@ -91,9 +91,9 @@ class Spending:
         return int(self.max_fee_gwei * WEI_PER_GWEI)
 
     @property
-    def strangers_wei(self) -> int:
+    def third_party_wei(self) -> int:
         """Wei spent on third-party transactions in the last 24 hours. Always 0 if there is no limit."""
-        return self.for_strangers.used_wei(loop_time())
+        return self.third_party_budget.used_wei(loop_time())
 
     def left_wei(self, reserved_wei: int) -> int | None:
         """Return the remaining 24-hour budget after subtracting `reserved_wei`, or None if there is no limit."""
@@ -105,7 +105,7 @@ class Spending:
         """Raise ChainError if a new transaction costing up to `wei` would exceed the fee cap or a spending limit."""
         self.require(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if call.is_reimbursable else 100)
         percent = UNPAID_PERCENT if cause is Cause.STRANGER else 100
-        self.require_for(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
+        self.require_third_party_budget(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
     def require(self, quote: FeeQuote, more_wei: int, reserved_wei: int, percent: int = 100) -> None:
         """Raise ChainError if the base fee exceeds the fee cap, or `more_wei` would exceed `percent` of the budget."""
@@ -121,19 +121,21 @@ class Spending:
                 f"The transaction could cost {more_wei} wei more, which exceeds the remaining budget.",
             )
 
-    def require_for(self, cause: Cause, more_wei: int, reserved_wei: int, percent: int = 100) -> None:
+    def require_third_party_budget(
+        self, cause: Cause, more_wei: int, reserved_wei: int, percent: int = 100
+    ) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget."""
         if cause is Cause.CREATOR or not more_wei:
             return
-        if not self.for_strangers.allows(more_wei, reserved_wei, loop_time(), percent):
-            self._capped_until[cause] = loop_time() + CAPPED_S
+        if not self.third_party_budget.allows(more_wei, reserved_wei, loop_time(), percent):
+            self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
             raise ChainError(
                 Reason.STRANGERS_CAPPED,
                 f"The transaction could cost {more_wei} wei more, which exceeds the remaining third-party "
                 "budget.",
             )
 
-    def require_room(self, cause: Cause) -> None:
+    def require_not_capped(self, cause: Cause) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if a transaction with this cause recently hit the third-party limit."""
         if loop_time() < self._capped_until.get(cause, 0.0):
             raise ChainError(Reason.STRANGERS_CAPPED)
@@ -144,7 +146,7 @@ class Spending:
         is_reimbursed = call is not None and call.is_reimbursed_in_full and receipt.succeeded
         lost_wei = 0 if tracked.cause is Cause.CREATOR or is_reimbursed else receipt.net_cost_wei
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
-        self.for_strangers.spend(tracked.nonce, lost_wei, loop_time())
+        self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())
         if not tracked.is_counted:
             self.gas_used += receipt.gas_used
             self.spent_wei += receipt.cost_wei

@@ -5,17 +5,17 @@ Hard forks change these prices, and chains adopt forks at different times.
 
 from dataclasses import dataclass
 
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
-from hourglass.chain.gas_limits import GAS_CAP, MOST_SIMULATED
+from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES
 
-TRIAL_GAS = 4_000_000
+PROBE_GAS = 4_000_000
 """Gas limit of the probe call. It must be below GAS_CAP, or the probe could not measure storage gas."""
 CODE_BYTES = 256
-USUAL_SLOT = 22_100
+STANDARD_SLOT_GAS = 22_100
 """Gas for a new storage slot on chains that meter storage as execution gas (EIP-2929)."""
 
 GAS, SWAP1, SUB, POP = b"\x5a", b"\x90", b"\x03", b"\x50"
@@ -32,34 +32,34 @@ class StoragePrices:
     """Gas per byte of deployed contract code."""
 
     @property
-    def is_apart(self) -> bool:
+    def is_metered_separately(self) -> bool:
         """True if the chain meters storage separately from execution (EIP-8037), at a much higher price."""
-        return self.slot > 2 * USUAL_SLOT
+        return self.slot > 2 * STANDARD_SLOT_GAS
 
     @property
     def gas_cap(self) -> int:
         """The maximum gas per transaction. It is higher on chains that meter storage separately."""
-        return MOST_SIMULATED if self.is_apart else GAS_CAP
+        return MAX_SIMULATION_GAS if self.is_metered_separately else GAS_CAP
 
     def gas(self, usual: int, new_slots: int) -> int:
         """Convert a call's gas at standard prices (`usual`) to this chain's prices, given its number of new slots."""
-        return usual + new_slots * (self.slot - USUAL_SLOT)
+        return usual + new_slots * (self.slot - STANDARD_SLOT_GAS)
 
     def limit(self, usual: int, code_bytes: int = 0) -> int:
         """Scale a gas limit from standard prices to this chain's, add deployment gas, and cap it at `gas_cap`."""
-        return min(usual * self.slot // USUAL_SLOT + code_bytes * self.code_byte, self.gas_cap)
+        return min(usual * self.slot // STANDARD_SLOT_GAS + code_bytes * self.code_byte, self.gas_cap)
 
 
-USUAL = StoragePrices(USUAL_SLOT, code_byte=200)
+STANDARD_PRICES = StoragePrices(STANDARD_SLOT_GAS, code_byte=200)
 AMSTERDAM = StoragePrices(110_020, code_byte=1_530)
 """Ethereum's prices since the Amsterdam fork. Limits that must hold on every chain use them."""
 
 
-async def read_storage_prices(rpc: Requests) -> StoragePrices:
+async def read_storage_prices(rpc: RpcConnection) -> StoragePrices:
     """Measure the storage prices at the latest block with one `eth_call`. Raises ChainError."""
     try:
         response = await rpc.request(
-            "eth_call", {"data": "0x" + TRIAL.hex(), "gas": hex(TRIAL_GAS)}, "latest"
+            "eth_call", {"data": "0x" + PROBE_CODE.hex(), "gas": hex(PROBE_GAS)}, "latest"
         )
         found = bytes.fromhex(response[2:])
         slot, empty_deploy_gas, code_deploy_gas = (
@@ -70,15 +70,15 @@ async def read_storage_prices(rpc: Requests) -> StoragePrices:
     except (TypeError, ValueError) as error:
         detail = f"{masked(rpc.url)} returned an invalid response to the storage price probe."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
-    return StoragePrices(slot - AROUND_SSTORE, (code_deploy_gas - empty_deploy_gas) // CODE_BYTES)
+    return StoragePrices(slot - SSTORE_OVERHEAD_GAS, (code_deploy_gas - empty_deploy_gas) // CODE_BYTES)
 
 
-async def guess_storage_prices(rpc: Requests) -> StoragePrices:
+async def guess_storage_prices(rpc: RpcConnection) -> StoragePrices:
     """Measure the storage prices, falling back to the standard prices on error. Suitable for rough estimates."""
     try:
         return await read_storage_prices(rpc)
     except ChainError:
-        return USUAL
+        return STANDARD_PRICES
 
 
 # ── The probe: creation code that measures its own gas ────────────────────────────────────────────────
@@ -97,7 +97,7 @@ def _deploy(size: int) -> bytes:
     return kept + _push(len(code)) + _push(begins) + _push(0) + CREATE + POP
 
 
-def _trial() -> bytes:
+def _probe_code() -> bytes:
     """Return EVM code that reports the gas of three steps: an SSTORE, an empty deployment and a sized deployment."""
     trial = b""
     for at, step in enumerate((_push(1) + _push(0) + SSTORE, _deploy(0), _deploy(CODE_BYTES))):
@@ -105,6 +105,6 @@ def _trial() -> bytes:
     return trial + _push(3 * WORD_BYTES) + _push(0) + RETURN
 
 
-AROUND_SSTORE = 3 + 3 + 2
+SSTORE_OVERHEAD_GAS = 3 + 3 + 2
 """Gas of the instructions measured along with the SSTORE: two PUSH1 and the second GAS."""
-TRIAL = _trial()
+PROBE_CODE = _probe_code()

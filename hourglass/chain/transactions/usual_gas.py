@@ -13,45 +13,47 @@ from hourglass.common.bounded_cache import BoundedCache
 if TYPE_CHECKING:
     from hourglass.chain.calls import SubmitPhaseResult
 
-SERVES_S = 60.0
+ESTIMATE_TTL_S = 60.0
 """Seconds for which a cached gas estimate is valid."""
-FIRST_GAS = 50_000
+COLD_ACCESS_GAS = 50_000
 """Extra gas that the first call in a transaction needs for cold storage reads (EIP-2929). Measured at 32,000 to 34,000
 without a fee vault.
 """
-MOST = 1_024
+MAX_CACHED_ESTIMATES = 1_024
 """Maximum number of cached gas estimates."""
 
-Kind = tuple[object, int]
+CacheKey = tuple[object, int]
 """A cache key: the caller's key for similar results, and the calldata length, which affects gas."""
 
 
 @dataclass(slots=True)
-class UsualGas:
+class GasEstimateCache:
     """A cache of gas estimates for one state machine's result submissions."""
 
-    _latest: BoundedCache[Kind, tuple[float, int]] = field(default_factory=lambda: BoundedCache(MOST))
+    _latest: BoundedCache[CacheKey, tuple[float, int]] = field(
+        default_factory=lambda: BoundedCache(MAX_CACHED_ESTIMATES)
+    )
     """The time and gas of the latest simulation for each cache key."""
 
-    def known(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
+    def lookup(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
         """Return the cached gas of each call, or None if any call is contested or has no fresh estimate."""
         found = []
         for call in calls:
-            at, gas = self._latest.get(_kind_of(call), (0.0, 0))
-            if not gas or call.is_contested or now > at + SERVES_S:
+            at, gas = self._latest.get(_cache_key(call), (0.0, 0))
+            if not gas or call.is_contested or now > at + ESTIMATE_TTL_S:
                 return None
             found.append(gas)
         return found
 
-    def learn(self, calls: "Sequence[SubmitPhaseResult]", used: Sequence[int | None], now: float) -> None:
+    def record(self, calls: "Sequence[SubmitPhaseResult]", used: Sequence[int | None], now: float) -> None:
         """Cache the gas of calls that were simulated in one batch. An entry of None in `used` means a revert."""
-        found: dict[Kind, int] = {}
+        found: dict[CacheKey, int] = {}
         for index, (call, gas) in enumerate(zip(calls, used, strict=True)):
-            if call.like is not None and gas is not None:
+            if call.gas_profile_key is not None and gas is not None:
                 # Keep the highest figure, because the first call also pays for state that later calls reuse, such as a
                 # cached non-signer.
-                as_first = gas + FIRST_GAS if index else gas
-                kind = _kind_of(call)
+                as_first = gas + COLD_ACCESS_GAS if index else gas
+                kind = _cache_key(call)
                 found[kind] = max(as_first, found.get(kind, 0))
         for kind, gas in found.items():
             self._latest.put_newest(kind, (now, gas))
@@ -61,5 +63,5 @@ class UsualGas:
         self._latest.clear()
 
 
-def _kind_of(call: "SubmitPhaseResult") -> Kind:
-    return call.like, len(call.calldata)
+def _cache_key(call: "SubmitPhaseResult") -> CacheKey:
+    return call.gas_profile_key, len(call.calldata)

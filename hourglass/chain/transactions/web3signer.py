@@ -15,7 +15,7 @@ import aiohttp
 
 from hourglass.certificate.digests import HashedDigest
 from hourglass.certificate.ecdsa import recover_signer
-from hourglass.chain.endpoints.aiohttp_session import body_of
+from hourglass.chain.endpoints.aiohttp_session import read_body
 from hourglass.chain.transactions.account_config import Web3SignerConfig
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.common.keccak import keccak
@@ -25,11 +25,11 @@ from hourglass.secrets.files import client_tls
 from hourglass.secrets.redaction import truncate
 from hourglass.workflow.identifiers import Address, Digest
 
-MAX_ANSWER_BYTES = 1024 * 1024
-SHOWN_CHARACTERS = 200
+MAX_RESPONSE_BYTES = 1024 * 1024
+MAX_MESSAGE_CHARS = 200
 FORBIDDEN = 403
 """The HTTP status that Web3Signer returns, on every path, if the Host header is not in its allowlist."""
-ALLOW_THE_HOST = "Add the host of `url` to Web3Signer's --http-host-allowlist"
+HOST_ALLOWLIST_ADVICE = "Add the host of `url` to Web3Signer's --http-host-allowlist"
 PUBLIC_KEYS = "/api/v1/eth1/publicKeys"
 SIGN = "/api/v1/eth1/sign/"
 UNCOMPRESSED_BYTES = 64
@@ -52,7 +52,7 @@ class Web3SignerAccount:
         """Create the account without contacting the server. Raises ConfigError(KEY_UNUSABLE) for bad TLS files."""
         return cls(Address.parse(config.address), config.url, config.timeout_s, _tls(config))
 
-    async def prove(self) -> None:
+    async def check_signer(self) -> None:
         """Check that the server has this account and can sign a test digest. Raises SignerError."""
         # Import now, so that the slow import does not delay the first transaction.
         import hourglass.chain.signature_checks  # noqa: F401
@@ -94,8 +94,8 @@ class Web3SignerAccount:
 
     async def _sign(self, digest: Digest) -> bytes:
         if not self._key_id:
-            self._key_id = self._find(await self._request("GET", PUBLIC_KEYS, None))
-        body = await self._request("POST", SIGN + self._key_id, _question(digest))
+            self._key_id = self._find_key_id(await self._request("GET", PUBLIC_KEYS, None))
+        body = await self._request("POST", SIGN + self._key_id, _sign_request_body(digest))
         try:
             signature = _bytes(body.decode("ascii").strip().strip('"'))
         except ValueError as error:
@@ -104,7 +104,7 @@ class Web3SignerAccount:
             raise self._error(Reason.SIGNER_FALSE, "the signature is from another key or over another digest")
         return signature
 
-    def _find(self, body: bytes) -> str:
+    def _find_key_id(self, body: bytes) -> str:
         """Return the public key by which the server identifies this account, from the server's key list."""
         try:
             listed = json.loads(body)
@@ -125,7 +125,7 @@ class Web3SignerAccount:
             found = None
         match found:
             case {"error": {"message": str(message)}}:
-                raise self._error(Reason.SIGNER_REFUSED, f"{method}: {_shown(message)}")
+                raise self._error(Reason.SIGNER_REFUSED, f"{method}: {_sanitize(message)}")
             case {"result": result} if result is not None:
                 return result
             case _:
@@ -140,15 +140,15 @@ class Web3SignerAccount:
                     method, self.url + path, json=payload, ssl=self._tls, allow_redirects=False
                 ) as response,
             ):
-                body = await body_of(response, MAX_ANSWER_BYTES)
+                body = await read_body(response, MAX_RESPONSE_BYTES)
                 status, is_json = response.status, "json" in response.content_type
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             raise self._error(Reason.SIGNER_UNREACHABLE, type(error).__name__) from error
         if body is None:
-            raise self._error(Reason.SIGNER_FALSE, f"the response is longer than {MAX_ANSWER_BYTES} bytes")
+            raise self._error(Reason.SIGNER_FALSE, f"the response is longer than {MAX_RESPONSE_BYTES} bytes")
         # JSON-RPC errors also have an HTTP error status. Pass them on, because their message is more informative.
         if status == FORBIDDEN:
-            detail = f"access was denied with HTTP status {status}{_message_in(body)}. {ALLOW_THE_HOST}"
+            detail = f"access was denied with HTTP status {status}{_error_message_suffix(body)}. {HOST_ALLOWLIST_ADVICE}"
             raise self._error(Reason.SIGNER_REFUSED, detail)
         if status != 200 and not (path == "/" and is_json):
             reason = Reason.SIGNER_UNREACHABLE if status >= 500 else Reason.SIGNER_REFUSED
@@ -159,7 +159,7 @@ class Web3SignerAccount:
         return SignerError(reason, f"Web3Signer at {_masked(self.url)}, account {self.address}: {problem}.")
 
 
-def _question(digest: Digest) -> dict[str, Any]:
+def _sign_request_body(digest: Digest) -> dict[str, Any]:
     # Web3Signer hashes the data before signing. Releases after 26.4.2 can disable this with `applyHash`.
     if isinstance(digest, HashedDigest):
         return {"data": "0x" + digest.preimage.hex()}
@@ -192,7 +192,7 @@ def _tls(config: Web3SignerConfig) -> ssl.SSLContext | bool:
     return client_tls(config.ca_file, config.client_certificate_file, config.client_key_file)
 
 
-def _message_in(body: bytes) -> str:
+def _error_message_suffix(body: bytes) -> str:
     """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, as an error suffix."""
     try:
         found = json.loads(body)
@@ -200,13 +200,13 @@ def _message_in(body: bytes) -> str:
         return ""
     match found:
         case {"message": str(message)} | {"error": {"message": str(message)}}:
-            return f" ({_shown(message)})"
+            return f" ({_sanitize(message)})"
         case _:
             return ""
 
 
-def _shown(text: str) -> str:
-    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
+def _sanitize(text: str) -> str:
+    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, MAX_MESSAGE_CHARS))
 
 
 def _masked(url: str) -> str:

@@ -8,14 +8,14 @@ import typer
 
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.secured_bus import BusChanges, write_bus
-from hourglass.bus.server_files import OWN, folder_of, has_monitoring_port
+from hourglass.bus.server_files import MAIN_CONFIG, folder_of, has_monitoring_port
 from hourglass.bus.topology import MONITOR_PORT, Topology
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.cli.bus.renewing import renew
 from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.keys.files import write_new
 
@@ -35,7 +35,7 @@ def key(
     """
     if not file.exists():
         write_new(file, f"{new_seed()}\n".encode())
-    show_one(output, {"public key": public_key(file)})
+    show_record(output, {"public key": public_key(file)})
 
 
 @app.command()
@@ -169,7 +169,7 @@ async def init(
     )
     if not options.operator_sets:
         raise invalid_config(f"{folder} has no operator set yet: name it with --operator-set.")
-    topology = options.place()
+    topology = options.build_topology()
     wanted = NamedMembers(
         options.operator_sets,
         tuple(operators or ()),
@@ -177,7 +177,7 @@ async def init(
         options.observers,
         tuple(public_keys or ()),
     )
-    with working("Reading the operator sets from the chain"):
+    with show_progress("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain)
     # Validate only the options given in this run: saved options may name an operator that has since left.
     leaf_nodes = {assignment.partition("=")[0] for assignment in behind or () if assignment}
@@ -186,12 +186,12 @@ async def init(
         raise unknown_name(f"--behind {unknown_nodes[0]}: unknown node; expected one of {names}.")
     changes = write_bus(folder, members, topology, datetime.now(UTC), with_former_keys)
     save_options(folder, options)
-    show(output, f"Nodes of the bus in {folder}", _rows(changes))
+    show(output, f"Nodes of the bus in {folder}", _change_rows(changes))
     if output is Format.table:
-        typer.echo(_next_steps(folder, topology, changes))
+        typer.echo(_format_next_steps(folder, topology, changes))
 
 
-def _rows(changes: BusChanges) -> list[dict[str, str]]:
+def _change_rows(changes: BusChanges) -> list[dict[str, str]]:
     return [
         {"node": name, "change": change}
         for change, names in (
@@ -204,7 +204,7 @@ def _rows(changes: BusChanges) -> list[dict[str, str]]:
     ]
 
 
-def _next_steps(folder: Path, topology: Topology, changes: BusChanges) -> str:
+def _format_next_steps(folder: Path, topology: Topology, changes: BusChanges) -> str:
     is_standalone = not topology.servers[0].name
     server_dir = folder if is_standalone else topology.servers_in
     lines = [
@@ -226,15 +226,15 @@ def _next_steps(folder: Path, topology: Topology, changes: BusChanges) -> str:
             ),
         ]
         lines += [
-            f'{folder_of(folder, server.name) / OWN} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
+            f'{folder_of(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
             "just before its next restart."
             for server in topology.servers
             if not has_monitoring_port(folder, server)
         ]
-    if changes.relinked:
+    if changes.needs_restart:
         lines.append("Restart running servers, one by one: a reload does not apply all changes.")
     lines += [
         f"{certificate} expires within 60 days: temporarily restore authority.key, and run `hourglass bus renew`."
-        for certificate in changes.ending
+        for certificate in changes.expiring_certificates
     ]
     return "\n".join(lines)

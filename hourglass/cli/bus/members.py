@@ -8,7 +8,7 @@ from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.common.arguments import address_of, operator_set_of
+from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
 from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -16,8 +16,8 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer, aggregator_consumer
 
-PLAIN = re.compile(r"[A-Za-z0-9_-]+")
-Sets = tuple[OperatorSetId, ...]
+OBSERVER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]+")
+OperatorSets = tuple[OperatorSetId, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +42,13 @@ async def find_members(
     if not (named.operators and named.aggregators and all("/" in text for text in named.operator_sets)):
         chain = await connect()
         (default_avs,) = map(str, await chain.view(chain.machine, chain.state_machine, "avs"))
-    sets = tuple(operator_set_of(text, default_avs) for text in named.operator_sets)
-    sets_by_operator = {address_of(text): sets for text in named.operators} or await _operators(
-        await connect(), sets
+    sets = tuple(parse_operator_set(text, default_avs) for text in named.operator_sets)
+    sets_by_operator = {
+        parse_address_argument(text): sets for text in named.operators
+    } or await _read_operators(await connect(), sets)
+    aggregators = (
+        tuple(map(parse_address_argument, named.aggregators)) or await (await connect()).aggregators()
     )
-    aggregators = tuple(map(address_of, named.aggregators)) or await (await connect()).aggregators()
     if not aggregators:
         raise invalid_config(
             "The state machine lists no aggregator, and only aggregators create the NATS streams: pass "
@@ -59,8 +61,8 @@ async def find_members(
     plans |= {
         aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
     }
-    plans |= {f"observer-{_plain(name)}": observer_access() for name in named.observers}
-    keys = dict(map(_public_key, named.public_keys))
+    plans |= {f"observer-{_validate_observer_name(name)}": observer_access() for name in named.observers}
+    keys = dict(map(_parse_public_key, named.public_keys))
     if unknown_nodes := sorted(keys.keys() - plans.keys()):
         raise unknown_name(
             f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
@@ -68,9 +70,9 @@ async def find_members(
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
 
 
-async def _operators(chain: EvmChain, sets: Sets) -> dict[Address, Sets]:
+async def _read_operators(chain: EvmChain, sets: OperatorSets) -> dict[Address, OperatorSets]:
     """Map each operator in the latest operator tables to the operator sets that it belongs to."""
-    sets_by_operator: dict[Address, Sets] = {}
+    sets_by_operator: dict[Address, OperatorSets] = {}
     for operator_set in sets:
         table = (await operator_set_state(chain, operator_set)).table
         if table is None:
@@ -81,7 +83,7 @@ async def _operators(chain: EvmChain, sets: Sets) -> dict[Address, Sets]:
     return sets_by_operator
 
 
-def _public_key(text: str) -> tuple[str, str]:
+def _parse_public_key(text: str) -> tuple[str, str]:
     name, _, key = text.partition("=")
     if "-" not in name:
         # Node names always contain a hyphen and NKEY seeds never do. This value may be a secret seed, so do not echo
@@ -93,7 +95,7 @@ def _public_key(text: str) -> tuple[str, str]:
         raise invalid_config(f"--public-key {name}: {error}.") from error
 
 
-def _plain(name: str) -> str:
-    if not PLAIN.fullmatch(name):
+def _validate_observer_name(name: str) -> str:
+    if not OBSERVER_NAME_PATTERN.fullmatch(name):
         raise unknown_name(f"--observer {name!r}: use only letters, digits, - and _.")
     return name

@@ -13,18 +13,18 @@ from hourglass.bus.config import BusConfig, BusTlsConfig
 from hourglass.bus.secured_bus import NODES
 from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.server_settings import AUTHORITY
-from hourglass.bus.shown_certificate import certificate_end
-from hourglass.bus.tls_certificates import end_of
+from hourglass.bus.shown_certificate import earliest_certificate_expiry
+from hourglass.bus.tls_certificates import expiry_of
 from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
-from hourglass.cli.common.output import Format, Output, clock, show
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, Output, format_timestamp, show
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
-PID, PROGRAM = "nats.pid", "nats-server"
-RELOAD_S, LOOK_S = 10.0, 0.1
+PID_FILE, SERVER_PROGRAM = "nats.pid", "nats-server"
+RELOAD_TIMEOUT_S, POLL_INTERVAL_S = 10.0, 0.1
 
 
 def renew(
@@ -37,21 +37,24 @@ def renew(
     command prints which files to copy.
     """
     folder = folder.resolve()
-    topology = load_options(folder, {}).place()
+    topology = load_options(folder, {}).build_topology()
     if not (folder / NODES).exists():
         raise invalid_config(f"{folder} has no bus: `hourglass bus init` sets one up.")
     renewed = ServerFiles.open(folder, topology, datetime.now(UTC)).renew()
-    expires_at = int(end_of(renewed[0].read_bytes()).timestamp())
+    expires_at = int(expiry_of(renewed[0].read_bytes()).timestamp())
     is_standalone = not topology.servers[0].name and not topology.leaves
-    server_pid = _running_in(folder) if is_standalone else None
+    server_pid = _find_server_pid(folder) if is_standalone else None
     if server_pid is not None:
         os.kill(server_pid, signal.SIGHUP)
-        with working("Waiting for the server to present the new certificate"):
-            asyncio.run(_until_shown(folder, topology.servers[0], expires_at))
+        with show_progress("Waiting for the server to present the new certificate"):
+            asyncio.run(_wait_for_certificate(folder, topology.servers[0], expires_at))
     show(
         output,
         "",
-        [{"certificate": str(certificate), "expires": clock(expires_at)} for certificate in renewed],
+        [
+            {"certificate": str(certificate), "expires": format_timestamp(expires_at)}
+            for certificate in renewed
+        ],
     )
     if output is Format.table:
         server_dir = folder if is_standalone else topology.servers_in
@@ -60,29 +63,31 @@ def renew(
                 f"Copy each server.pem and server.key to its server, into {server_dir}. Then run there:"
             )
         message = (
-            "The server has reloaded it." if server_pid else f"nats-server --signal reload={server_dir}/{PID}"
+            "The server has reloaded it."
+            if server_pid
+            else f"nats-server --signal reload={server_dir}/{PID_FILE}"
         )
         typer.echo(message)
 
 
-def _running_in(folder: Path) -> int | None:
+def _find_server_pid(folder: Path) -> int | None:
     """Return the PID of the NATS server that runs from this directory on this machine, or None."""
     try:
-        pid = int((folder / PID).read_text("ascii"))
+        pid = int((folder / PID_FILE).read_text("ascii"))
         # After a crash, the PID may have been reused by another process.
-        return pid if Path(f"/proc/{pid}/comm").read_text("utf-8").strip() == PROGRAM else None
+        return pid if Path(f"/proc/{pid}/comm").read_text("utf-8").strip() == SERVER_PROGRAM else None
     except (OSError, ValueError):
         return None
 
 
-async def _until_shown(folder: Path, server: Server, expires_at: int) -> None:
+async def _wait_for_certificate(folder: Path, server: Server, expires_at: int) -> None:
     """Wait until the server presents a certificate with the given expiry time. Raises BusError on timeout."""
     url = server.url(server.port)
     config = BusConfig(url=url, tls=BusTlsConfig(ca_file=folder / AUTHORITY))
     try:
-        async with asyncio.timeout(RELOAD_S):
-            while await certificate_end(config) != expires_at:
-                await asyncio.sleep(LOOK_S)
+        async with asyncio.timeout(RELOAD_TIMEOUT_S):
+            while await earliest_certificate_expiry(config) != expires_at:
+                await asyncio.sleep(POLL_INTERVAL_S)
     except TimeoutError as error:
         detail = (
             f"{url} still presents its old certificate. Check the server's log to see why the reload failed."

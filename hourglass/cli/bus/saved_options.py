@@ -9,24 +9,24 @@ from typing import Any
 import yaml
 from pydantic import ValidationError
 
-from hourglass.bus.server_files import write
-from hourglass.bus.topology import EVERYWHERE, MONITOR_PORT, PORT, Leaf, Server, Topology
+from hourglass.bus.server_files import write_atomically
+from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
 from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.settings.types import StrictModel
 
 FILE = "init.yaml"
-LOOPBACK, BY_HOST = "127.0.0.1", "by host"
-HOSTS = ("localhost", LOOPBACK)
-SITE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
+LOOPBACK, LISTEN_AUTO = "127.0.0.1", "by host"
+DEFAULT_HOSTS = ("localhost", LOOPBACK)
+NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
 
 
 class BusOptions(StrictModel):
     """The options of `hourglass bus init`, unparsed."""
 
     operator_sets: tuple[str, ...] = ()
-    hosts: tuple[str, ...] = HOSTS
+    hosts: tuple[str, ...] = DEFAULT_HOSTS
     port: int = PORT
-    listen: str = EVERYWHERE
+    listen: str = ALL_INTERFACES
     """The listen address. The default applies to files saved by earlier releases. New files use `LISTEN_AUTO`, which
     selects loopback if all of the server's hosts are loopback addresses.
     """
@@ -37,18 +37,18 @@ class BusOptions(StrictModel):
     installed_in: Path = Path("/etc/hourglass")
     servers_installed_in: Path = Path("/etc/nats")
 
-    def place(self) -> Topology:
+    def build_topology(self) -> Topology:
         """Build the server topology from these options. Raises ConfigError for an invalid option."""
-        is_local = self.listen == BY_HOST and all(map(_is_loopback, self.hosts))
-        address = LOOPBACK if is_local else EVERYWHERE if self.listen == BY_HOST else self.listen
+        is_local = self.listen == LISTEN_AUTO and all(map(_is_loopback, self.hosts))
+        address = LOOPBACK if is_local else ALL_INTERFACES if self.listen == LISTEN_AUTO else self.listen
         # A standalone server on a custom port may share its host with another server, so it gets no monitoring port.
         # Cluster servers always get one.
         monitor_port = MONITOR_PORT if self.port == PORT else None
-        servers = _servers("--server", self.servers, self.port, MONITOR_PORT) or (
+        servers = _parse_servers("--server", self.servers, self.port, MONITOR_PORT) or (
             Server(self.hosts, self.port, listens_on=address, monitor_port=monitor_port),
         )
-        sites = _servers("--leaf", self.leaves, self.port, monitor_port)
-        site_by_node = dict(_pair("--behind", assignment) for assignment in self.behind)
+        sites = _parse_servers("--leaf", self.leaves, self.port, monitor_port)
+        site_by_node = dict(_parse_assignment("--behind", assignment) for assignment in self.behind)
         names = [server.name for server in (*servers, *sites)]
         if duplicates := sorted(name for name in set(names) if names.count(name) > 1):
             raise unknown_name(f"Two servers have the name {duplicates[0]}.")
@@ -71,9 +71,11 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
     file = folder / FILE
     try:
         saved = yaml.safe_load(file.read_text("utf-8")) if file.exists() else {}
-        merged = saved | {name: _plain(value) for name, value in given.items() if value is not None}
+        merged = saved | {
+            name: _drop_empty_values(value) for name, value in given.items() if value is not None
+        }
         if not saved:
-            merged = {"listen": BY_HOST} | merged
+            merged = {"listen": LISTEN_AUTO} | merged
         # A cleared option reverts to its default, because a bus needs at least one host.
         return BusOptions.model_validate({name: value for name, value in merged.items() if value != []})
     except (OSError, yaml.YAMLError, ValidationError, TypeError) as error:
@@ -83,12 +85,12 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
 def save_options(folder: Path, choices: BusOptions) -> None:
     """Save the options for the next run. Raises ConfigError if the write fails, leaving the previous file intact."""
     try:
-        write(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
+        write_atomically(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
     except OSError as error:
         raise invalid_config(f"{folder / FILE}: {error.strerror}.") from error
 
 
-def _plain(value: Any) -> Any:
+def _drop_empty_values(value: Any) -> Any:
     """Drop empty strings from a repeatable option, so that passing an empty value clears the option."""
     return [item for item in value if item] if isinstance(value, list) else value
 
@@ -100,15 +102,17 @@ def _is_loopback(host: str) -> bool:
         return False
 
 
-def _servers(option: str, texts: Iterable[str], port: int, monitor_port: int | None) -> tuple[Server, ...]:
+def _parse_servers(
+    option: str, texts: Iterable[str], port: int, monitor_port: int | None
+) -> tuple[Server, ...]:
     return tuple(
         Server(tuple(hosts.split(",")), port, name, monitor_port=monitor_port)
-        for name, hosts in (_pair(option, text) for text in texts)
+        for name, hosts in (_parse_assignment(option, text) for text in texts)
     )
 
 
-def _pair(option: str, text: str) -> tuple[str, str]:
+def _parse_assignment(option: str, text: str) -> tuple[str, str]:
     name, _, value = text.partition("=")
-    if not SITE.fullmatch(name) or not value:
+    if not NAME_PATTERN.fullmatch(name) or not value:
         raise unknown_name(f"{option} {text}: expected NAME=VALUE.")
     return name, value

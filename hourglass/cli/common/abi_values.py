@@ -10,13 +10,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.cli.common.arguments import data_of
+from hourglass.cli.common.arguments import parse_hex_option
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.workflow.abi import AbiType, encode, type_of
+from hourglass.workflow.abi import AbiType, encode, parse_type
 from hourglass.workflow.abi_signatures import function
-from hourglass.workflow.identifiers import WORD_BYTES, address_in
+from hourglass.workflow.identifiers import WORD_BYTES, to_address
 
-ENDS = ",)]"
+DELIMITERS = ",)]"
 QUOTES = "\"'"
 NUMBER = re.compile(
     r"""(?P<sign>[+-]?)
@@ -33,14 +33,14 @@ HEX = re.compile(r"0[xX](?:[0-9a-fA-F]{2})*|(?:[0-9a-fA-F]{2})+")
 def encode_value(signature: str, text: str) -> bytes:
     """Parse and encode `text` as the ABI type `signature`. Raises ConfigError(INVALID_CONFIG) for invalid input."""
     try:
-        kind = type_of(signature)
+        kind = parse_type(signature)
     except ValueError as error:
         raise invalid_config(
             f"signature={signature} is not an ABI type: write one type, such as (uint256,string) or bytes32."
         ) from error
     try:
         is_bare = kind.name == "string" and text[:1] not in tuple(QUOTES)
-        value = text.rstrip() if is_bare else value_in(kind, text)
+        value = text.rstrip() if is_bare else parse_value(kind, text)
         return encode([kind.name], [value])
     except ValueError as error:
         raise invalid_config(
@@ -48,81 +48,81 @@ def encode_value(signature: str, text: str) -> bytes:
         ) from error
 
 
-def value_in(kind: AbiType, text: str) -> Any:
+def parse_value(kind: AbiType, text: str) -> Any:
     """Parse `text` into the Python value that the ABI encoder expects for `kind`. Raises ValueError."""
-    return _Reader(text).whole(kind)
+    return _ValueParser(text).parse(kind)
 
 
 @dataclass(slots=True)
-class _Reader:
+class _ValueParser:
     text: str
     at: int = 0
 
-    def whole(self, kind: AbiType) -> Any:
+    def parse(self, kind: AbiType) -> Any:
         """Parse the whole text as one value."""
-        value = self._value(kind)
-        self._skip()
+        value = self._parse_value(kind)
+        self._skip_whitespace()
         if self.at != len(self.text):
             raise ValueError(f"unexpected text at the end: {self.text[self.at :]!r}")
         return value
 
-    def _value(self, kind: AbiType) -> Any:
-        self._skip()
+    def _parse_value(self, kind: AbiType) -> Any:
+        self._skip_whitespace()
         if (item := kind.item) is not None:
-            return self._between("[", "]", lambda _: self._value(item))
+            return self._parse_sequence("[", "]", lambda _: self._parse_value(item))
         if parts := kind.parts:
-            values = self._between("(", ")", lambda index: self._part(parts, index))
+            values = self._parse_sequence("(", ")", lambda index: self._parse_member(parts, index))
             if len(values) != len(parts):
                 raise ValueError(f"expected {len(parts)} values, found {len(values)}")
             return tuple(values)
-        return _converted(kind.name, self._word())
+        return _parse_scalar(kind.name, self._read_token())
 
-    def _part(self, parts: tuple[AbiType, ...], index: int) -> Any:
+    def _parse_member(self, parts: tuple[AbiType, ...], index: int) -> Any:
         if index >= len(parts):
             raise ValueError(f"more than {len(parts)} values")
-        return self._value(parts[index])
+        return self._parse_value(parts[index])
 
-    def _between(self, opening: str, closing: str, value: Callable[[int], Any]) -> list[Any]:
+    def _parse_sequence(self, opening: str, closing: str, value: Callable[[int], Any]) -> list[Any]:
         self._expect(opening)
         values: list[Any] = []
-        self._skip()
-        while self._next() != closing:
+        self._skip_whitespace()
+        while self._peek() != closing:
             if values:
                 self._expect(",")
             values.append(value(len(values)))
-            self._skip()
+            self._skip_whitespace()
         self.at += 1
         return values
 
-    def _word(self) -> str:
-        if (quote := self._next()) in QUOTES:
+    def _read_token(self) -> str:
+        if (quote := self._peek()) in QUOTES:
             end = self.text.find(quote, self.at + 1)
             if end < 0:
                 raise ValueError(f"the closing quote {quote} is missing")
             value, self.at = self.text[self.at + 1 : end], end + 1
             return value
         start = self.at
-        while self.at < len(self.text) and self.text[self.at] not in ENDS:
+        while self.at < len(self.text) and self.text[self.at] not in DELIMITERS:
             self.at += 1
         return self.text[start : self.at].strip()
 
     def _expect(self, character: str) -> None:
-        self._skip()
-        if self._next() != character:
+        self._skip_whitespace()
+        if self._peek() != character:
             raise ValueError(f"{character!r} is missing at {self.text[self.at :] or 'the end'!r}")
         self.at += 1
 
-    def _next(self) -> str:
+    def _peek(self) -> str:
         if self.at >= len(self.text):
             raise ValueError("the value is incomplete")
         return self.text[self.at]
 
-    def _skip(self) -> None:
+    def _skip_whitespace(self) -> None:
         while self.at < len(self.text) and self.text[self.at].isspace():
             self.at += 1
 
 
-def _converted(name: str, word: str) -> Any:
+def _parse_scalar(name: str, word: str) -> Any:
     match name:
         case "string":
             return word
@@ -131,14 +131,14 @@ def _converted(name: str, word: str) -> Any:
                 raise ValueError(f"{word!r}: expected true or false")
             return word == "true"
         case "address":
-            return address_in(word if word[:2] in ("0x", "0X") else f"0x{word}")
+            return to_address(word if word[:2] in ("0x", "0X") else f"0x{word}")
         case _ if name.startswith("bytes"):
-            return _bytes(word, name.removeprefix("bytes"))
+            return _parse_bytes(word, name.removeprefix("bytes"))
         case _:
-            return _number(word)
+            return _parse_number(word)
 
 
-def _number(word: str) -> int:
+def _parse_number(word: str) -> int:
     found = NUMBER.fullmatch(word)
     if found is None or found["unit"] not in UNITS:
         raise ValueError(f"{word!r} is not a number: write 10, 0x10, 1e18 or 1.5 ether")
@@ -151,7 +151,7 @@ def _number(word: str) -> int:
     return number
 
 
-def _bytes(word: str, size: str) -> bytes:
+def _parse_bytes(word: str, size: str) -> bytes:
     if HEX.fullmatch(word) is None:
         raise ValueError(f"{word!r} is not hexadecimal with two digits per byte")
     found = bytes.fromhex(word[2:] if word[:2] in ("0x", "0X") else word)
@@ -160,7 +160,7 @@ def _bytes(word: str, size: str) -> bytes:
     return found
 
 
-def calldata_of(call: str, arguments: str = "") -> bytes:
+def build_calldata(call: str, arguments: str = "") -> bytes:
     """Build calldata for a function call. Raises ConfigError(INVALID_CONFIG).
 
     Args:
@@ -168,19 +168,19 @@ def calldata_of(call: str, arguments: str = "") -> bytes:
         arguments: The function's arguments, separated by commas.
     """
     if call.startswith("0x") and not arguments:
-        return data_of(call, "--call")
+        return parse_hex_option(call, "--call")
     try:
         abi_function = function(call)
     except ValueError as error:
         raise invalid_config(
             f'--call {call} is not a function: write it with the types of its arguments, as "pause()".'
         ) from error
-    if not abi_function.takes:
+    if not abi_function.input_types:
         if arguments:
             raise invalid_config(f"--args {arguments}: {call} has no arguments.")
         return abi_function.selector
     types = abi_function.signature[abi_function.signature.index("(") :]
     encoded = encode_value(types, f"({arguments})")
     # The arguments were encoded as a single tuple. Strip the offset word that precedes a dynamic tuple.
-    is_dynamic = any(type_of(kind).is_dynamic for kind in abi_function.takes)
+    is_dynamic = any(parse_type(kind).is_dynamic for kind in abi_function.input_types)
     return abi_function.selector + (encoded[WORD_BYTES:] if is_dynamic else encoded)

@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from hourglass.cli.common.completion import executions, executions_in, recent_starts, workflows
+from hourglass.cli.common.completion import (
+    complete_executions,
+    complete_workflows,
+    execution_ids_from_logs,
+    recent_starts_filter,
+)
 from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.errors import ChainError, ConfigError, DecodeError
 from hourglass.reasons import Reason
@@ -21,7 +26,7 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
     PhaseIndex,
     WorkflowId,
-    address_in,
+    to_address,
 )
 
 if TYPE_CHECKING:
@@ -30,26 +35,31 @@ if TYPE_CHECKING:
     from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 
 T = TypeVar("T")
-BEGINNING = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
+EXECUTION_PREFIX_PATTERN = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
 """Matches a prefix of an execution ID, as shown in lists and logs. Four hex digits are usually unambiguous."""
-LOOKUP_S = 10.0
+LOOKUP_TIMEOUT_S = 10.0
 
-Spec = Annotated[
+WorkflowSpecArgument = Annotated[
     str,
     typer.Argument(
         metavar="MODULE:NAME",
         help="The workflow to load, as MODULE:NAME or FILE.py:NAME.",
-        autocompletion=workflows,
+        autocompletion=complete_workflows,
     ),
 ]
 ExecutionArgument = Annotated[
-    str, typer.Argument(help="Execution ID: 0x followed by 64 hexadecimal digits.", autocompletion=executions)
+    str,
+    typer.Argument(
+        help="Execution ID: 0x followed by 64 hexadecimal digits.", autocompletion=complete_executions
+    ),
 ]
-BEGUN_EXECUTION = typer.Argument(
-    metavar="EXECUTION", help="Execution ID, or a unique prefix of a recent ID.", autocompletion=executions
+EXECUTION_PREFIX_ARGUMENT = typer.Argument(
+    metavar="EXECUTION",
+    help="Execution ID, or a unique prefix of a recent ID.",
+    autocompletion=complete_executions,
 )
-MaybeExecution = Annotated[str | None, BEGUN_EXECUTION]
-KnownExecution = Annotated[str, BEGUN_EXECUTION]
+OptionalExecutionPrefix = Annotated[str | None, EXECUTION_PREFIX_ARGUMENT]
+ExecutionPrefix = Annotated[str, EXECUTION_PREFIX_ARGUMENT]
 PhaseName = Annotated[str, typer.Argument(metavar="PHASE", help="Phase name or zero-based index.")]
 KeyOption = Annotated[
     Path | None,
@@ -64,7 +74,9 @@ KeyPassword = Annotated[
 ]
 RegisteredWorkflowArgument = Annotated[
     str,
-    typer.Argument(metavar="WORKFLOW", help="Name or ID of a registered workflow.", autocompletion=workflows),
+    typer.Argument(
+        metavar="WORKFLOW", help="Name or ID of a registered workflow.", autocompletion=complete_workflows
+    ),
 ]
 StreamOption = Annotated[
     str | None,
@@ -102,7 +114,7 @@ ExecutionOption = Annotated[
         "--execution",
         "--execution-id",
         help="Limit the output to this execution. Default: all executions.",
-        autocompletion=executions,
+        autocompletion=complete_executions,
     ),
 ]
 LogFiles = Annotated[
@@ -126,15 +138,15 @@ ConfigFile = Annotated[
 ]
 
 
-def execution_of(text: str) -> ExecutionId:
+def parse_execution_id(text: str) -> ExecutionId:
     """Parse a full execution ID. Raises ConfigError(UNKNOWN_NAME)."""
-    raw = hexadecimal(text)
+    raw = try_decode_hex(text)
     if raw is None or len(raw) != WORD_BYTES:
         raise unknown_name(f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits.")
     return ExecutionId(raw)
 
 
-def one_of(argument: str | None, option: str | None) -> str | None:
+def argument_or_option(argument: str | None, option: str | None) -> str | None:
     """Return the execution given as an argument or as an option, or None. Raises BadParameter if the two differ."""
     given = {value for value in (argument, option) if value is not None}
     if len(given) > 1:
@@ -142,16 +154,16 @@ def one_of(argument: str | None, option: str | None) -> str | None:
     return given.pop() if given else None
 
 
-async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
+async def resolve_execution_id(text: str, chain: "ChainConfig") -> ExecutionId:
     """Resolve a full execution ID, or a prefix of a recent execution's ID. Raises ConfigError(UNKNOWN_NAME).
 
     Use this only in read-only commands. Commands that cancel or pay must require the full ID.
     """
-    prefix_match = BEGINNING.fullmatch(text.strip().lower())
+    prefix_match = EXECUTION_PREFIX_PATTERN.fullmatch(text.strip().lower())
     if prefix_match is None:
-        return execution_of(text)
+        return parse_execution_id(text)
     try:
-        recent_ids = await _started_lately(chain)
+        recent_ids = await _fetch_recent_execution_ids(chain)
     except ConfigError:
         raise
     except (OSError, ValueError, KeyError, ChainError) as error:
@@ -165,54 +177,54 @@ async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
         raise unknown_name(
             f"No recent execution begins with {text!r}. Give all 64 digits, or see `hourglass status`."
         )
-    return execution_of(matches[0])
+    return parse_execution_id(matches[0])
 
 
-async def _started_lately(chain: "ChainConfig") -> list[str]:
+async def _fetch_recent_execution_ids(chain: "ChainConfig") -> list[str]:
     from contextlib import AsyncExitStack
 
     from hourglass.chain.endpoints.opening import open_endpoints
     from hourglass.chain.endpoints.rpc import RpcRefusedError
 
     # No endpoint quorum is needed: this list only expands a prefix, and the execution itself is read afterwards.
-    connection = chain.model_copy(update={"request_timeout_s": LOOKUP_S, "quorum": 1})
+    connection = chain.model_copy(update={"request_timeout_s": LOOKUP_TIMEOUT_S, "quorum": 1})
     async with AsyncExitStack() as stack:
         rpc = await open_endpoints(connection, stack, lazy=True)
         try:
-            log_filter = recent_starts(chain.state_machine, await rpc.request("eth_blockNumber"))
-            return executions_in(await rpc.request("eth_getLogs", log_filter))
+            log_filter = recent_starts_filter(chain.state_machine, await rpc.request("eth_blockNumber"))
+            return execution_ids_from_logs(await rpc.request("eth_getLogs", log_filter))
         except RpcRefusedError as error:
             raise ChainError(Reason.ENDPOINT_REFUSED, str(error)) from error
 
 
-def address_of(text: str) -> Address:
+def parse_address_argument(text: str) -> Address:
     """Parse an address. Raises ConfigError(UNKNOWN_NAME) if it is malformed or has a bad EIP-55 checksum.
 
     The checksum is enforced because funds sent to a mistyped address are lost.
     """
     try:
-        return address_in(text)
+        return to_address(text)
     except ValueError as error:
         raise unknown_name(f"{error}.") from error
 
 
-def operator_set_of(text: str, default_avs: str = "") -> OperatorSetId:
+def parse_operator_set(text: str, default_avs: str = "") -> OperatorSetId:
     """Parse an operator set given as AVS/NUMBER, or as a NUMBER in `default_avs`. Raises ConfigError(UNKNOWN_NAME)."""
     avs, _, number = text.rpartition("/")
     if not number.isdecimal():
         raise unknown_name(f"--operator-set {text}: expected AVS/NUMBER.")
-    return OperatorSetId(address_of(avs or default_avs), int(number))
+    return OperatorSetId(parse_address_argument(avs or default_avs), int(number))
 
 
-def operator_of(text: str, names: Mapping[str, str]) -> Address:
+def resolve_operator(text: str, names: Mapping[str, str]) -> Address:
     """Resolve an operator's address, or its name in the network file. Raises ConfigError(UNKNOWN_NAME)."""
     if not text.startswith("0x") and text not in names.values():
         known = ", ".join(names.values()) or "none: give an address"
         raise unknown_name(f"The network file has no operator named {text!r}. Known operators: {known}.")
-    return address_of(next((address for address, name in names.items() if name == text), text))
+    return parse_address_argument(next((address for address, name in names.items() if name == text), text))
 
 
-def span_of(text: str, option: str) -> int:
+def parse_duration_option(text: str, option: str) -> int:
     """Return the whole seconds of a duration such as 30s, 90m or 7d. Raises ConfigError(INVALID_CONFIG)."""
     try:
         return whole_seconds(text)
@@ -220,11 +232,11 @@ def span_of(text: str, option: str) -> int:
         raise invalid_config(f"{option} {text!r}: {error}.") from None
 
 
-def since_of(text: str, now: ChainTime) -> ChainTime:
+def parse_since(text: str, now: ChainTime) -> ChainTime:
     """Parse `--since`, a duration before `now` or a date, into a timestamp. Raises ConfigError(INVALID_CONFIG)."""
     # Require a unit, because a bare number could be a year, a date or a Unix time.
     if has_unit(text):
-        return ChainTime(max(0, now - span_of(text, "--since")))
+        return ChainTime(max(0, now - parse_duration_option(text, "--since")))
     try:
         moment = datetime.fromisoformat(text)
         return ChainTime(int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()))
@@ -234,7 +246,7 @@ def since_of(text: str, now: ChainTime) -> ChainTime:
         ) from error
 
 
-def phase_of(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
+def resolve_phase(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
     """Find a phase by name or number. Raises ConfigError(UNKNOWN_NAME), which lists the phases."""
     names = [phase.name for phase in definition.phases]
     if text in names:
@@ -245,15 +257,13 @@ def phase_of(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
     raise unknown_name(f"{definition.name!r} has no phase {text!r}; it has {listed}.")
 
 
-async def registered_workflow(
-    chain: "Chain", text: str, creator: Callable[[], Address]
-) -> "RegisteredWorkflow":
+async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Address]) -> "RegisteredWorkflow":
     """Look up a workflow by ID, or by name as the latest version that `creator` registered.
 
     Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
     """
     if text.startswith("0x"):
-        raw = hexadecimal(text)
+        raw = try_decode_hex(text)
         found = await chain.workflow(WorkflowId(raw)) if raw is not None and len(raw) == WORD_BYTES else None
         missing = f"No workflow has the id {text}."
     else:
@@ -265,7 +275,7 @@ async def registered_workflow(
     return found
 
 
-async def executed_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
+async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
     """Return the workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME) for an unknown execution."""
     view = await chain.execution(execution)
     found = None if view is None else await chain.workflow(view.workflow_id)
@@ -274,7 +284,7 @@ async def executed_workflow(chain: "Chain", execution: ExecutionId) -> "Register
     return found
 
 
-def payload_of(text: str, option: str = "--input") -> bytes:
+def parse_payload(text: str, option: str = "--input") -> bytes:
     """Parse a payload given as UTF-8 text, 0x-prefixed hex or @FILE. Raises ConfigError(INVALID_CONFIG)."""
     try:
         if text.startswith("@"):
@@ -284,7 +294,7 @@ def payload_of(text: str, option: str = "--input") -> bytes:
         raise invalid_config(f"{option} {text}: {error}.") from error
 
 
-def assignments(texts: Iterable[str]) -> dict[str, str]:
+def parse_assignments(texts: Iterable[str]) -> dict[str, str]:
     """Parse NAME=VALUE pairs. Raises ConfigError(INVALID_CONFIG), which omits the value because it may be secret."""
     parts = [text.partition("=") for text in texts]
     if wrong := [name for name, equals, _ in parts if not name or not equals]:
@@ -305,15 +315,15 @@ def read_file(path: Path, decode: Callable[[bytes], T], description: str, max_by
         raise invalid_config(f"{path} is not {description}: {error.detail}") from error
 
 
-def data_of(text: str, option: str) -> bytes:
+def parse_hex_option(text: str, option: str) -> bytes:
     """Read 0x-hexadecimal bytes. Raises ConfigError(INVALID_CONFIG)."""
-    raw = hexadecimal(text)
+    raw = try_decode_hex(text)
     if raw is None:
         raise invalid_config(f"{option} {text!r} is not hexadecimal.")
     return raw
 
 
-def hexadecimal(text: str) -> bytes | None:
+def try_decode_hex(text: str) -> bytes | None:
     """Decode hexadecimal digits, with or without 0x. Return None if the text is not valid hex."""
     try:
         return bytes.fromhex(text.removeprefix("0x"))

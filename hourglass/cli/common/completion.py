@@ -18,64 +18,64 @@ import typer
 from hourglass.cli.common.network import find_network, is_trusted_network
 from hourglass.errors import ConfigError
 
-PATIENCE_S = 0.5
+REQUEST_TIMEOUT_S = 0.5
 """Timeout for RPC requests. It is short because the user is waiting at the prompt."""
 RECENT_BLOCKS = 5_000
-MOST = 20
+MAX_EXECUTIONS = 20
 """Maximum number of executions to suggest, latest first."""
-MOST_FILES = 500
+MAX_FILES = 500
 """Maximum number of Python files to search."""
-MOST_BYTES = 1024 * 1024
+MAX_FILE_BYTES = 1024 * 1024
 """Python files larger than this are skipped."""
 WORD = r"[\w@%+=:,./][\w@%+=:,./-]*"
-PLAIN = re.compile(f"{WORD}( {WORD})*")
+SHELL_SAFE_PATTERN = re.compile(f"{WORD}( {WORD})*")
 """Matches text without shell metacharacters. A shell could execute `$(…)` in a candidate that it inserts or evaluates.
 """
-STARTED = "WorkflowExecutionStarted(bytes32,bytes32,address,bytes)"
+EXECUTION_STARTED_EVENT = "WorkflowExecutionStarted(bytes32,bytes32,address,bytes)"
 
 
-def operators(ctx: typer.Context, incomplete: str) -> list[str]:
+def complete_operators(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete operator names from the network file."""
-    names = _network(ctx).get("names")
+    names = _read_network_file(ctx).get("names")
     found = map(str, names.values()) if isinstance(names, dict) else ()
-    return [name for name in found if name.startswith(incomplete) and PLAIN.fullmatch(name)]
+    return [name for name in found if name.startswith(incomplete) and SHELL_SAFE_PATTERN.fullmatch(name)]
 
 
-def executions(ctx: typer.Context, incomplete: str) -> list[str]:
+def complete_executions(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the IDs of recent executions."""
-    chain = _network(ctx, require_trust=True).get("chain")
+    chain = _read_network_file(ctx, require_trust=True).get("chain")
     if chain is None or not "0x".startswith(incomplete[:2]):
         return []
     try:
-        found = _started(chain)[:MOST]
+        found = _fetch_recent_executions(chain)[:MAX_EXECUTIONS]
     except (OSError, ValueError, LookupError, TypeError, AttributeError):
         # The endpoint timed out or returned an invalid response, so there are no candidates.
         return []
     return [
         execution_id
         for execution_id in map(str, found)
-        if execution_id.startswith(incomplete) and PLAIN.fullmatch(execution_id)
+        if execution_id.startswith(incomplete) and SHELL_SAFE_PATTERN.fullmatch(execution_id)
     ]
 
 
-def executions_by_id(ctx: typer.Context, incomplete: str) -> list[str]:
+def complete_execution_or_file(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete execution IDs for an argument that may also be a file. The shell completes file names itself."""
-    return executions(ctx, incomplete) if incomplete.startswith("0x") else []
+    return complete_executions(ctx, incomplete) if incomplete.startswith("0x") else []
 
 
-def workflows(incomplete: str) -> list[str]:
+def complete_workflows(incomplete: str) -> list[str]:
     """Complete FILE.py:NAME for every workflow in the matching files and directories."""
     partial_path = Path(incomplete)
     folder = partial_path if incomplete.endswith("/") or not incomplete else partial_path.parent
     found = (
         f"{path}:{name}"
         for path in _python_files(folder, "" if folder == partial_path else partial_path.name)
-        for name in _workflows_in(path)
+        for name in _find_workflow_names(path)
     )
-    return sorted(candidate for candidate in found if PLAIN.fullmatch(candidate))
+    return sorted(candidate for candidate in found if SHELL_SAFE_PATTERN.fullmatch(candidate))
 
 
-def _network(ctx: typer.Context, require_trust: bool = False) -> Mapping[str, Any]:
+def _read_network_file(ctx: typer.Context, require_trust: bool = False) -> Mapping[str, Any]:
     """Return the network file's raw YAML content. Its pydantic model is too slow to import during completion.
 
     Set `require_trust` if the caller will contact the file's servers. An auto-discovered file that is not trusted then
@@ -94,33 +94,33 @@ def _network(ctx: typer.Context, require_trust: bool = False) -> Mapping[str, An
     return content if isinstance(content, dict) else {}
 
 
-def _started(chain: Mapping[str, Any]) -> list[str]:
+def _fetch_recent_executions(chain: Mapping[str, Any]) -> list[str]:
     """Fetch recent execution IDs, latest first. Raises OSError, ValueError or KeyError without a valid response."""
     urls = chain["rpc_url"]
     url = urls if isinstance(urls, str) else urls[0]
-    log_filter = recent_starts(chain["state_machine"], _asked(url, "eth_blockNumber"))
-    return executions_in(_asked(url, "eth_getLogs", log_filter))
+    log_filter = recent_starts_filter(chain["state_machine"], _rpc_call(url, "eth_blockNumber"))
+    return execution_ids_from_logs(_rpc_call(url, "eth_getLogs", log_filter))
 
 
-def recent_starts(state_machine: str, newest_block: str) -> dict[str, Any]:
+def recent_starts_filter(state_machine: str, newest_block: str) -> dict[str, Any]:
     """Build the eth_getLogs filter for recently started executions."""
     from hourglass.common.keccak import keccak
 
     first = max(0, int(newest_block, 16) - RECENT_BLOCKS)
-    topic = "0x" + keccak(STARTED.encode()).hex()
+    topic = "0x" + keccak(EXECUTION_STARTED_EVENT.encode()).hex()
     return {"address": state_machine, "fromBlock": hex(first), "topics": [topic]}
 
 
-def executions_in(logs: list[Any]) -> list[str]:
+def execution_ids_from_logs(logs: list[Any]) -> list[str]:
     """Extract the execution IDs from start event logs, latest first."""
     return [log["topics"][1] for log in reversed(logs)]
 
 
-def _asked(url: str, method: str, *parameters: Any) -> Any:
+def _rpc_call(url: str, method: str, *parameters: Any) -> Any:
     from hourglass.runtime.http_fetch import Request, fetch
 
     body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}).encode()
-    return json.loads(fetch(Request(url, data=body), PATIENCE_S, PATIENCE_S))["result"]
+    return json.loads(fetch(Request(url, data=body), REQUEST_TIMEOUT_S, REQUEST_TIMEOUT_S))["result"]
 
 
 def _python_files(folder: Path, prefix: str) -> Iterator[Path]:
@@ -138,29 +138,29 @@ def _python_files(folder: Path, prefix: str) -> Iterator[Path]:
         for name in sorted(files):
             if name.endswith(".py") and (directory != folder or name.startswith(prefix)):
                 file_count += 1
-                if file_count > MOST_FILES:
+                if file_count > MAX_FILES:
                     return
                 yield directory / name
 
 
-def _workflows_in(path: Path) -> list[str]:
+def _find_workflow_names(path: Path) -> list[str]:
     """Return the module-level names that are assigned a `Workflow(…)`, without executing the module."""
     try:
         # Read only regular files: a symlink could point to a device with endless output.
-        text = path.read_text("utf-8") if path.is_file() and path.stat().st_size <= MOST_BYTES else ""
+        text = path.read_text("utf-8") if path.is_file() and path.stat().st_size <= MAX_FILE_BYTES else ""
         tree = ast.parse(text) if "Workflow(" in text else ast.Module([], [])
     except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
         return []
     return [
         target.id
         for statement in tree.body
-        if isinstance(statement, ast.Assign) and _makes_workflow(statement.value)
+        if isinstance(statement, ast.Assign) and _is_workflow_call(statement.value)
         for target in statement.targets
         if isinstance(target, ast.Name)
     ]
 
 
-def _makes_workflow(value: ast.expr) -> bool:
+def _is_workflow_call(value: ast.expr) -> bool:
     if not isinstance(value, ast.Call):
         return False
     callee = value.func

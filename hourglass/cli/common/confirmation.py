@@ -6,9 +6,9 @@ from typing import Annotated
 import typer
 
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import complain
+from hourglass.cli.common.output import print_error
 
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 
 
 def require_consent(question: str, yes: bool) -> None:
@@ -19,7 +19,9 @@ def require_consent(question: str, yes: bool) -> None:
     if yes:
         return
     if not sys.stdin.isatty():
-        complain("Nothing was changed: confirmation requires a terminal. → Run the command again with --yes.")
+        print_error(
+            "Nothing was changed: confirmation requires a terminal. → Run the command again with --yes."
+        )
         raise typer.Exit(Exit.USAGE)
     if not typer.confirm(question, err=True):
         typer.echo("Nothing was changed.", err=True)

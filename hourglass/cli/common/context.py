@@ -12,8 +12,8 @@ from functools import cached_property, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from hourglass.cli.common.arguments import KeyOption, KeyPassword, address_of, registered_workflow
-from hourglass.cli.common.network import NetworkOption, find_network, load_network, paying_account
+from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
+from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
 from hourglass.cli.common.refusals import invalid_config
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
@@ -44,7 +44,7 @@ class Context:
         key: Path | None = None,
         password_file: Path | None = None,
     ) -> None:
-        self.named = network
+        self.explicit_file = network
         """Path of the network file if it was given explicitly, otherwise None."""
         self._stack, self._key, self._password_file = stack, key, password_file
         self._chain: EvmChain | None = None
@@ -52,21 +52,21 @@ class Context:
     @cached_property
     def file(self) -> Path:
         """Path of the network file. Raises ConfigError if none is found."""
-        return find_network(self.named)
+        return find_network(self.explicit_file)
 
     @cached_property
     def network(self) -> "NetworkConfig":
         """The network's settings. Raises ConfigError."""
-        return load_network(self.named)
+        return load_network(self.explicit_file)
 
     @cached_property
     def account(self) -> "SigningAccount":
         """The account from --key, or from the network file. Raises ConfigError if neither provides a key."""
-        return paying_account(self.network, self._key, self._password_file)
+        return load_paying_account(self.network, self._key, self._password_file)
 
     def address(self, named: str | None) -> "Address":
         """Parse the given address, or return the account's address if none is given. Raises ConfigError."""
-        return address_of(named) if named else self.account.address
+        return parse_address_argument(named) if named else self.account.address
 
     async def chain(self) -> "EvmChain":
         """Return the chain client, connecting on first use. Raises ConfigError or ChainError."""
@@ -74,7 +74,7 @@ class Context:
 
         if self._chain is None:
             connecting = EvmChain.connect(self.network.chain, monotonic=True)
-            self._chain = await self.opened(connecting)
+            self._chain = await self.enter_resource(connecting)
         return self._chain
 
     async def workflow(self, text: str, creator: str | None = None) -> "RegisteredWorkflow":
@@ -82,24 +82,26 @@ class Context:
 
         `creator` defaults to the context's account. Raises ConfigError or ChainError.
         """
-        return await registered_workflow(await self.chain(), text, lambda: self.address(creator))
+        return await resolve_workflow(await self.chain(), text, lambda: self.address(creator))
 
-    def other_chain(self, chain_id: int) -> "OtherChainConfig":
+    def destination_chain(self, chain_id: int) -> "OtherChainConfig":
         """Return a destination chain's settings from the network file. Raises ConfigError if it is not listed."""
         config = next((chain for chain in self.network.chains if chain.chain_id == chain_id), None)
         if config is None:
             raise invalid_config(f"{self.file} has no chain {chain_id} in `chains`.")
         return config
 
-    async def opened(self, resource: AbstractAsyncContextManager[T]) -> T:
+    async def enter_resource(self, resource: AbstractAsyncContextManager[T]) -> T:
         """Enter an async context manager that is closed when the command ends."""
         return await self._stack.enter_async_context(resource)
 
     async def remote(self, chain_id: int) -> "EvmRemoteDeliveries":
         """Connect to the `RemoteDeliveries` contract on a destination chain. Raises ConfigError."""
-        from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+        from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 
-        return await self.opened(open_remote(self.other_chain(chain_id).settings(), monotonic=True))
+        return await self.enter_resource(
+            open_remote_deliveries(self.destination_chain(chain_id).settings(), monotonic=True)
+        )
 
     async def payer(self, on_chain: int | None = None) -> "Payer":
         """Return a `Payer` for the state machine's chain, or for the destination chain `on_chain`.
@@ -107,14 +109,14 @@ class Context:
         On a destination chain, `RemoteDeliveries` takes the place of the state machine as the chain client's contract.
         Raises ConfigError or ChainError.
         """
-        from hourglass.cli.common.sending import payer_with
+        from hourglass.cli.common.sending import create_payer
 
         if on_chain is None:
             account = self.account
-            return payer_with(account, await self.chain(), self.network)
+            return create_payer(account, await self.chain(), self.network)
         remote = await self.remote(on_chain)
         await remote.terms()
-        return payer_with(self.account, remote.chain, self.network, self.other_chain(on_chain))
+        return create_payer(self.account, remote.chain, self.network, self.destination_chain(on_chain))
 
 
 class AccountContext(Context):
@@ -132,7 +134,7 @@ async def find_workflow(chain: "Chain", network: "NetworkConfig", text: str) -> 
 
     Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
     """
-    return await registered_workflow(chain, text, lambda: paying_account(network).address)
+    return await resolve_workflow(chain, text, lambda: load_paying_account(network).address)
 
 
 async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> "frozenset[WorkflowId]":
@@ -149,7 +151,7 @@ async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> 
 # ── Commands ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def with_options(command: Any) -> Any:
+def wrap_command(command: Any) -> Any:
     """Wrap an async command for Typer: run it in an event loop, and pass it a `Context` if it declares one."""
     if not inspect.iscoroutinefunction(command):
         return command

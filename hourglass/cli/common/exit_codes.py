@@ -5,7 +5,9 @@ from enum import IntEnum
 from hourglass.errors import BusError, ChainError, HourglassError, RevertedError
 from hourglass.reasons import Reason
 
-AWAY = frozenset({Reason.SIGNER_UNREACHABLE, Reason.WEBHOOK_UNREACHABLE, Reason.PERFORMER_CRASHED})
+UNREACHABLE_REASONS = frozenset(
+    {Reason.SIGNER_UNREACHABLE, Reason.WEBHOOK_UNREACHABLE, Reason.PERFORMER_CRASHED}
+)
 
 
 class Exit(IntEnum):
@@ -22,5 +24,5 @@ def exit_code(error: HourglassError) -> Exit:
     """Return UNREACHABLE for an unavailable service, or USAGE for an error that the user can fix, such as a revert."""
     if isinstance(error, RevertedError):
         return Exit.USAGE
-    is_unreachable = isinstance(error, ChainError | BusError) or error.reason in AWAY
+    is_unreachable = isinstance(error, ChainError | BusError) or error.reason in UNREACHABLE_REASONS
     return Exit.UNREACHABLE if is_unreachable else Exit.USAGE

@@ -17,7 +17,7 @@ class Command(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """Print the help page."""
-        with _corrected(self, ctx):
+        with _patch_help(self, ctx):
             super().format_help(ctx, formatter)
 
 
@@ -26,12 +26,12 @@ class Group(TyperGroup):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """Print the help page."""
-        with _corrected(self, ctx):
+        with _patch_help(self, ctx):
             super().format_help(ctx, formatter)
 
 
 @contextmanager
-def _corrected(command: Any, ctx: Any) -> Iterator[None]:
+def _patch_help(command: Any, ctx: Any) -> Iterator[None]:
     for parameter in command.get_params(ctx):
         # Since 0.29, Typer shows `<bool>` after flags, as if they took a value.
         if getattr(parameter, "is_flag", False):

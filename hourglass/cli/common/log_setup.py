@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from structlog.typing import EventDict, Processor
 
 
-def log_only(min_level: int) -> None:
+def set_up_lazy_logs(min_level: int) -> None:
     """Configure logging lazily, for commands that report errors themselves.
 
     Most commands never log, and they start faster without importing structlog.
@@ -36,16 +36,16 @@ def set_up_logs(min_level: int = logging.INFO) -> None:
     if sys.stderr.isatty():
         processors += [
             structlog.processors.format_exc_info,
-            _harmless,
+            _sanitize_event,
             structlog.dev.ConsoleRenderer(),
-            _redacted,
+            _redact_line,
         ]
     else:
-        processors.append(_as_json)
+        processors.append(_render_json)
     structlog.configure(
         processors=processors,
         wrapper_class=structlog.make_filtering_bound_logger(min_level),
-        logger_factory=lambda *_: _Lines(sys.stderr),
+        logger_factory=lambda *_: _LineLogger(sys.stderr),
         cache_logger_on_first_use=True,
     )
 
@@ -60,7 +60,7 @@ class _RedactingFormatter(logging.Formatter):
         return redact(super().format(record))
 
 
-def _redacted(_: object, __: str, line: Any) -> str:
+def _redact_line(_: object, __: str, line: Any) -> str:
     return redact(line)
 
 
@@ -69,7 +69,7 @@ def _ignore_lost_connections() -> None:
     logging.getLogger("asyncio").addFilter(lambda record: "eof_received()" not in record.getMessage())
 
 
-JSON = json.JSONEncoder(default=str)
+JSON_ENCODER = json.JSONEncoder(default=str)
 """A shared encoder, because `json.dumps` would create a new encoder for every log line."""
 
 
@@ -78,24 +78,25 @@ def _add_time(_: object, __: str, event: "EventDict") -> "EventDict":
     return event
 
 
-def _as_json(logger: object, method: str, event: "EventDict") -> str:
+def _render_json(logger: object, method: str, event: "EventDict") -> str:
     if "exc_info" in event:
         import structlog
 
         event = structlog.processors.format_exc_info(logger, method, event)
-    return redact_json(JSON.encode(event))
+    return redact_json(JSON_ENCODER.encode(event))
 
 
-def _harmless(_: object, __: str, event: "EventDict") -> "EventDict":
+def _sanitize_event(_: object, __: str, event: "EventDict") -> "EventDict":
     """Replace control characters in terminal log output. JSON output already escapes them."""
-    from hourglass.cli.common.output import harmless
+    from hourglass.cli.common.output import sanitize_for_terminal
 
     return {
-        name: harmless(redact(value)) if isinstance(value, str) else value for name, value in event.items()
+        name: sanitize_for_terminal(redact(value)) if isinstance(value, str) else value
+        for name, value in event.items()
     }
 
 
-class _Lines:
+class _LineLogger:
     """Writes whole log lines and ignores write errors, so that a full disk or closed pipe cannot stop a node."""
 
     def __init__(self, stream: TextIO) -> None:

@@ -9,15 +9,20 @@ import typer
 
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.project.contract_addresses import CHAIN
-from hourglass.project.trusted_files import is_own, is_trusted, require_own, untrusted
+from hourglass.project.trusted_files import (
+    is_owned_by_user,
+    is_trusted,
+    require_trusted_owner,
+    untrusted_file_error,
+)
 
 if TYPE_CHECKING:
     from hourglass.chain.calls import SigningAccount
     from hourglass.cli.common.network_config import NetworkConfig
-    from hourglass.cli.config.given_settings import GivenSettings
+    from hourglass.cli.config.given_settings import RawSettings
 
-VARIABLE = "HOURGLASS_NETWORK"
-NEAR_BY = Path(".hourglass/network.yaml")
+NETWORK_ENV_VAR = "HOURGLASS_NETWORK"
+DEFAULT_NETWORK_FILE = Path(".hourglass/network.yaml")
 NO_NETWORK = "none"
 
 
@@ -26,8 +31,8 @@ NetworkOption = Annotated[
     typer.Option(
         "--network",
         "-n",
-        envvar=VARIABLE,
-        help=f"Network file (YAML). Default: {NEAR_BY} in the current or a parent directory, as written by "
+        envvar=NETWORK_ENV_VAR,
+        help=f"Network file (YAML). Default: {DEFAULT_NETWORK_FILE} in the current or a parent directory, as written by "
         "`hourglass dev`.",
     ),
 ]
@@ -36,9 +41,9 @@ NetworkOrNone = Annotated[
     typer.Option(
         "--network",
         "-n",
-        envvar=VARIABLE,
+        envvar=NETWORK_ENV_VAR,
         metavar=f"FILE|{NO_NETWORK}",
-        help=f"Network file (YAML), or `{NO_NETWORK}`. Default: {NEAR_BY} in the current or a parent "
+        help=f"Network file (YAML), or `{NO_NETWORK}`. Default: {DEFAULT_NETWORK_FILE} in the current or a parent "
         "directory, if it exists.",
     ),
 ]
@@ -46,11 +51,11 @@ NetworkOrNone = Annotated[
 
 def find_network(path: Path | None) -> Path:
     """Return `path`, or search the current directory and its parents. Raises ConfigError if no file is found."""
-    found = path if path is not None else _near_by()
+    found = path if path is not None else _discover_network_file()
     if found is None:
         raise invalid_config(
             "There is no network file: start a local network with `hourglass dev`, or give --network FILE, or set "
-            f"{VARIABLE} (now {os.environ.get(VARIABLE, 'not set')})."
+            f"{NETWORK_ENV_VAR} (now {os.environ.get(NETWORK_ENV_VAR, 'not set')})."
         )
     return found
 
@@ -61,34 +66,34 @@ def load_network(path: Path | None) -> "NetworkConfig":
     Raises ConfigError if no file is found, or if an auto-discovered, untrusted file references secrets outside its
     directory.
     """
-    return _read(find_network(path), was_found=path is None)
+    return _load_file(find_network(path), was_found=path is None)
 
 
 def load_network_if_any(option: str | None) -> "NetworkConfig | None":
     """Like `load_network`, but return None for `--network none` or if no file is found."""
     if option == NO_NETWORK:
         return None
-    path = Path(option) if option is not None else _near_by()
-    return None if path is None else _read(path, was_found=option is None)
+    path = Path(option) if option is not None else _discover_network_file()
+    return None if path is None else _load_file(path, was_found=option is None)
 
 
 def is_trusted_network(path: Path) -> bool:
     """Return True if an auto-discovered network file belongs to `hourglass dev`, or the user has trusted it."""
-    return _local_network(path) is not None or is_trusted(path)
+    return _local_network_folder(path) is not None or is_trusted(path)
 
 
-def token_of(network: "NetworkConfig") -> str:
+def read_access_token(network: "NetworkConfig") -> str:
     """Read the aggregators' access token, which is empty if none is set. Raises ConfigError(KEY_UNUSABLE)."""
-    from hourglass.secrets.files import read_open
+    from hourglass.secrets.files import read_plaintext_secret
 
-    return "" if network.token_file is None else read_open(network.token_file)
+    return "" if network.token_file is None else read_plaintext_secret(network.token_file)
 
 
-def _read(path: Path, was_found: bool) -> "NetworkConfig":
+def _load_file(path: Path, was_found: bool) -> "NetworkConfig":
     from hourglass.cli.common.network_config import NetworkConfig
-    from hourglass.cli.config.loading import check_settings, given_by_file
+    from hourglass.cli.config.loading import check_settings, read_raw_settings
 
-    given = given_by_file(path)
+    given = read_raw_settings(path)
     settings = check_settings(given, NetworkConfig)
     if was_found:
         _check_secrets(path, given, settings)
@@ -97,38 +102,38 @@ def _read(path: Path, was_found: bool) -> "NetworkConfig":
     return settings
 
 
-def _near_by() -> Path | None:
+def _discover_network_file() -> Path | None:
     """Search the current directory and its parents for a network file.
 
     Raises ConfigError(UNTRUSTED_FILE) if the file belongs to another user.
     """
     here = Path.cwd()
     for folder in (here, *here.parents):
-        if (folder / NEAR_BY).is_file():
-            require_own((folder / NEAR_BY,), allow=folder / NEAR_BY)
-            return folder / NEAR_BY
+        if (folder / DEFAULT_NETWORK_FILE).is_file():
+            require_trusted_owner((folder / DEFAULT_NETWORK_FILE,), allow=folder / DEFAULT_NETWORK_FILE)
+            return folder / DEFAULT_NETWORK_FILE
     return None
 
 
-def _check_secrets(path: Path, given: "GivenSettings", settings: "NetworkConfig") -> None:
+def _check_secrets(path: Path, given: "RawSettings", settings: "NetworkConfig") -> None:
     """Raise ConfigError(UNTRUSTED_FILE) if an untrusted file references secrets outside its own directory.
 
     Such a file could send the secrets to servers of its author's choice.
     """
-    from hourglass.cli.config.model_fields import spelled
+    from hourglass.cli.config.model_fields import format_setting_path
     from hourglass.cli.config.secret_references import secret_references
 
-    own_folder = _local_network(path) or path.parent
+    own_folder = _local_network_folder(path) or path.parent
     for reference in secret_references(settings):
         is_inside = reference.file is not None and reference.file.resolve().is_relative_to(own_folder)
         if not is_inside and not is_trusted(path):
-            raise untrusted(
-                f"{given.nearest(reference.setting)}: `{spelled(reference.setting)}` names {reference.what}.",
+            raise untrusted_file_error(
+                f"{given.nearest_origin(reference.setting)}: `{format_setting_path(reference.setting)}` names {reference.what}.",
                 path,
             )
 
 
-def _local_network(pointer: Path) -> Path | None:
+def _local_network_folder(pointer: Path) -> Path | None:
     """Return the local network's directory if `pointer` is a symlink created by `hourglass dev`, otherwise None.
 
     A symlink in a third-party project cannot pass this check, because the target directory must be private to this
@@ -137,12 +142,14 @@ def _local_network(pointer: Path) -> Path | None:
     if not pointer.is_symlink() or not pointer.readlink().is_absolute():
         return None
     folder = pointer.resolve().parent
-    is_private = is_own(folder) and not stat.S_IMODE(folder.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO)
+    is_private = is_owned_by_user(folder) and not stat.S_IMODE(folder.stat().st_mode) & (
+        stat.S_IRWXG | stat.S_IRWXO
+    )
     is_link_outside = not pointer.parent.resolve().is_relative_to(folder)
     return folder if folder.name.startswith("hourglass-") and is_private and is_link_outside else None
 
 
-def paying_account(
+def load_paying_account(
     network: "NetworkConfig", key: Path | None = None, password_file: Path | None = None
 ) -> "SigningAccount":
     """Load the account from `key`, or from the network file. Raises ConfigError if neither provides a key."""

@@ -8,7 +8,7 @@ from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import OtherChainConfig, check_chains
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 
 
 class NetworkConfig(StrictModel):
@@ -19,7 +19,7 @@ class NetworkConfig(StrictModel):
     """The account that registers and executes workflows."""
     chains: tuple[OtherChainConfig, ...] = ()
     """Destination chains that results are delivered to."""
-    judge: WrittenAddress | None = None
+    judge: ChecksummedAddress | None = None
     """Address of the `EquivocationJudge`, to which evidence is submitted."""
     aggregators: tuple[str, ...] = ()
     """URLs of the aggregators' status APIs, which report operators' responses, including refusals."""
@@ -27,12 +27,12 @@ class NetworkConfig(StrictModel):
     """A file that contains the access token for the aggregators' consoles."""
     bus: BusConfig | None = None
     """Message bus connection with an observer key, for commands that read operators' responses from the bus."""
-    names: dict[WrittenAddress, str] = Field(default={})
+    names: dict[ChecksummedAddress, str] = Field(default={})
     """Operators' names by address, for display."""
 
     @field_validator("aggregators")
     @classmethod
-    def _are_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
+    def _validate_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
         """Validate the URLs early, because an invalid URL would later look like an aggregator with no data."""
         for value in values:
             parts = urlsplit(value)
@@ -41,6 +41,6 @@ class NetworkConfig(StrictModel):
         return tuple(value.rstrip("/") for value in values)
 
     @model_validator(mode="after")
-    def _has_reports_for_other_chains(self) -> "NetworkConfig":
+    def _validate_destination_chains(self) -> "NetworkConfig":
         check_chains(self.chain, self.chains)
         return self

@@ -32,38 +32,38 @@ Output = Annotated[
     Format, typer.Option("--output", "-o", help="Output format: a human-readable table, or JSON.")
 ]
 
-ANY_WIDTH = 10_000
+UNLIMITED_WIDTH = 10_000
 """A width larger than any table, used to disable wrapping."""
 
-MOST_OF_A_RESULT = 120
+MAX_RESULT_CHARS = 120
 """Maximum number of characters of a result in table output. JSON output and the web console show the full result."""
 
-IN_ASCII = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|+|+-+--||")
+ASCII_BOX_CHARS = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|+|+-+--||")
 """ASCII replacements for box-drawing characters, for terminals without Unicode."""
-SIMILAR = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|#.|", strict=True)) | {"…": "..."}
+ASCII_FALLBACKS = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|#.|", strict=True)) | {"…": "..."}
 """ASCII replacements for other non-ASCII symbols."""
 C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
-DIRECTIONS, LINES = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
+BIDI_CONTROLS, LINE_SEPARATORS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
 """Unicode bidirectional controls, which reorder the following text, and Unicode line separators."""
-HARMLESS = {
+CONTROL_CHAR_REPLACEMENTS = {
     code: "\N{REPLACEMENT CHARACTER}"
-    for code in (*C0, DELETE, *C1, *DIRECTIONS, *LINES)
+    for code in (*C0, DELETE, *C1, *BIDI_CONTROLS, *LINE_SEPARATORS)
     if chr(code) not in "\t\n"
 }
 
 
-def harmless(text: str) -> str:
+def sanitize_for_terminal(text: str) -> str:
     """Replace control characters, which could move the cursor, access the clipboard or reorder text on a terminal."""
-    return text.translate(HARMLESS)
+    return text.translate(CONTROL_CHAR_REPLACEMENTS)
 
 
-def print_anything() -> None:
+def enable_ascii_fallback() -> None:
     """Configure stdout and stderr to replace unencodable characters with ASCII lookalikes or `?`."""
 
     def similar(error: UnicodeError) -> tuple[str, int]:
         assert isinstance(error, UnicodeEncodeError), "the streams are only written to"
         unencodable = error.object[error.start : error.end]
-        return "".join(SIMILAR.get(character, "?") for character in unencodable), error.end
+        return "".join(ASCII_FALLBACKS.get(character, "?") for character in unencodable), error.end
 
     codecs.register_error("similar", similar)
     for stream in (sys.stdout, sys.stderr):
@@ -77,38 +77,43 @@ def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
     """Print rows, which must all have the same keys, as a table or as JSON."""
     if format is Format.json:
         typer.echo(json.dumps(list(rows), indent=2))
-    elif text := listing(title, rows):
+    elif text := format_rows(title, rows):
         typer.echo(text)
 
 
-def listing(title: str, rows: Sequence[dict[str, Any]]) -> str:
+def format_rows(title: str, rows: Sequence[dict[str, Any]]) -> str:
     """Format rows as a table, or as one paragraph per row if the table is too wide. Empty columns are omitted."""
-    lines = [styled(harmless(title), italic=True)] if title else []
+    lines = [styled(sanitize_for_terminal(title), italic=True)] if title else []
     filled = [column for column in (rows[0] if rows else ()) if any(str(row[column]) for row in rows)]
     if filled:
-        table = _table([filled, *([str(row[column]) for column in filled] for row in rows)])
-        lines += table if len(table[0]) <= _width() else (_told(row, filled) for row in rows)
+        table = _render_table([filled, *([str(row[column]) for column in filled] for row in rows)])
+        lines += table if len(table[0]) <= _width() else (_format_row(row, filled) for row in rows)
     return "\n".join(lines)
 
 
-def _told(row: dict[str, Any], columns: Sequence[str]) -> str:
+def _format_row(row: dict[str, Any], columns: Sequence[str]) -> str:
     text = " · ".join(f"{column} {row[column]}" for column in columns if str(row[column]))
-    return "\n    ".join(_wrapped(text, _width() - 4))
+    return "\n    ".join(_wrap_lines(text, _width() - 4))
 
 
-def _table(rows: Sequence[Sequence[str]]) -> list[str]:
+def _render_table(rows: Sequence[Sequence[str]]) -> list[str]:
     """Render a table as a list of lines. The first row is the header."""
     cells = [
-        [[harmless(line) for line in cell.expandtabs().splitlines()] or [""] for cell in row] for row in rows
+        [[sanitize_for_terminal(line) for line in cell.expandtabs().splitlines()] or [""] for cell in row]
+        for row in rows
     ]
-    widths = [max(_cells(line) for cell in column for line in cell) for column in zip(*cells, strict=True)]
+    widths = [
+        max(_display_width(line) for cell in column for line in cell) for column in zip(*cells, strict=True)
+    ]
 
     def rule(left: str, line: str, crossing: str, right: str) -> str:
         return left + crossing.join(line * (width + 2) for width in widths) + right
 
     def lines(row: Sequence[Sequence[str]], side: str, is_head: bool = False) -> Iterator[str]:
         for parts in zip_longest(*row, fillvalue=""):
-            padded = [part + " " * (width - _cells(part)) for part, width in zip(parts, widths, strict=True)]
+            padded = [
+                part + " " * (width - _display_width(part)) for part, width in zip(parts, widths, strict=True)
+            ]
             styled_cells = (styled(cell, bold=True) if is_head else cell for cell in padded)
             yield f"{side} " + f" {side} ".join(styled_cells) + f" {side}"
 
@@ -117,10 +122,10 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
     rendered += [line for row in body for line in lines(row, "│")]
     rendered.append(rule("└", "─", "┴", "┘"))
     is_utf = (getattr(sys.stdout, "encoding", None) or "utf-8").lower().startswith("utf")
-    return rendered if is_utf else [line.translate(IN_ASCII) for line in rendered]
+    return rendered if is_utf else [line.translate(ASCII_BOX_CHARS) for line in rendered]
 
 
-def _cells(text: str) -> int:
+def _display_width(text: str) -> int:
     """Return the text's width in terminal cells. Some characters take two cells, and others none."""
     if text.isascii():
         return len(text)
@@ -136,40 +141,48 @@ def styled(text: str, **style: Any) -> str:
     return text if not style or os.environ.get("TERM") == "dumb" else typer.style(text, **style)
 
 
-def readable(result: str) -> str:
+def format_result(result: str) -> str:
     """Format a hex-encoded phase result in its most likely readable form, as the web console does."""
-    from hourglass.records.result_text import cut, read
+    from hourglass.records.result_text import decode_for_display, truncate
 
-    return cut(read(bytes.fromhex(result.removeprefix("0x"))).text, MOST_OF_A_RESULT) if result else ""
+    return (
+        truncate(decode_for_display(bytes.fromhex(result.removeprefix("0x"))).text, MAX_RESULT_CHARS)
+        if result
+        else ""
+    )
 
 
-def show_one(format: Format, fields: dict[str, Any]) -> None:
+def show_record(format: Format, fields: dict[str, Any]) -> None:
     """Print a single record, as aligned name-value lines or as a JSON object."""
     if format is Format.json:
         typer.echo(json.dumps(fields, indent=2))
         return
     indent = max(map(len, fields), default=0) + 2
     for name, value in fields.items():
-        lines = _wrapped(str(value), _width() - indent)
+        lines = _wrap_lines(str(value), _width() - indent)
         typer.echo(styled(name.ljust(indent), bold=True) + ("\n" + " " * indent).join(lines))
 
 
-def say(text: str, **style: bool) -> None:
+def print_wrapped(text: str, **style: bool) -> None:
     """Print text, wrapped to the terminal's width."""
-    typer.echo(styled("\n".join(_wrapped(text, _width())), **style))
+    typer.echo(styled("\n".join(_wrap_lines(text, _width())), **style))
 
 
-def complain(text: str, label: str = "Error:") -> None:
+def print_error(text: str, label: str = "Error:") -> None:
     """Print an error to stderr with secrets redacted. The text is wrapped only on a terminal."""
     from hourglass.secrets.redaction import redact  # commands that succeed start faster without it
 
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
     message = f"{label} {redact(text)}"
-    message = "\n".join(_wrapped(message, get_terminal_size().columns)) if is_terminal else harmless(message)
+    message = (
+        "\n".join(_wrap_lines(message, get_terminal_size().columns))
+        if is_terminal
+        else sanitize_for_terminal(message)
+    )
     typer.echo(styled(label, fg="red") + message.removeprefix(label), err=True)
 
 
-def clock(seconds: int) -> str:
+def format_timestamp(seconds: int) -> str:
     """Format a Unix timestamp as ISO 8601 in UTC."""
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
@@ -180,11 +193,11 @@ def has_width() -> bool:
 
 
 def _width() -> int:
-    return get_terminal_size().columns if has_width() else ANY_WIDTH
+    return get_terminal_size().columns if has_width() else UNLIMITED_WIDTH
 
 
-def _wrapped(text: str, width: int) -> list[str]:
+def _wrap_lines(text: str, width: int) -> list[str]:
     """Wrap text at spaces only, so that IDs can be copied intact."""
     width = max(width, 1)
     lines = [wrap(line, width, break_long_words=False, break_on_hyphens=False) for line in text.splitlines()]
-    return [harmless(part) for line in lines for part in line]
+    return [sanitize_for_terminal(part) for line in lines for part in line]

@@ -8,7 +8,7 @@ from rich.errors import MarkupError
 from rich.segment import Segment
 from rich.text import Text
 
-from hourglass.cli.common.output import ANY_WIDTH, harmless, has_width
+from hourglass.cli.common.output import UNLIMITED_WIDTH, has_width, sanitize_for_terminal
 
 
 class Screen(Console):
@@ -17,20 +17,20 @@ class Screen(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
         """Render as Rich does, without control characters in texts."""
         for segment in super().render(renderable, options):
-            yield segment if segment.control else Segment(harmless(segment.text), segment.style)
+            yield segment if segment.control else Segment(sanitize_for_terminal(segment.text), segment.style)
 
 
 # Markup is disabled because user-supplied text may look like Rich markup. Styled text goes through `parse_markup`.
-out = Screen(width=None if has_width() else ANY_WIDTH, highlight=False, markup=False, emoji=False)
+out = Screen(width=None if has_width() else UNLIMITED_WIDTH, highlight=False, markup=False, emoji=False)
 err = Screen(stderr=True, highlight=False, markup=False, emoji=False)
 
 
-def note(text: str) -> None:
+def print_note(text: str) -> None:
     """Print a message on standard error. The terminal wraps it, so that ids and commands can be copied."""
     err.print(text, soft_wrap=True)
 
 
-def marked(text: str) -> Text:
+def parse_markup(text: str) -> Text:
     """Parse Rich markup, in which user-supplied text must already be escaped.
 
     Invalid markup, as a project's demo script may contain, is shown literally.

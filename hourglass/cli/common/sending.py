@@ -17,14 +17,14 @@ from hourglass.chain.endpoints.advice import Advise, advised
 from hourglass.chain.fees.tokens import ERC20, ETHER
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.log_setup import log_only
-from hourglass.cli.common.network import paying_account
+from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.progress import during
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-CALLED = (
+KNOWN_CONTRACTS = (
     "Deliveries",
     "Reports",
     "Schedules",
@@ -38,7 +38,7 @@ CALLED = (
     "EquivocationJudge",
 )
 """Contracts that commands call besides the state machine. Their ABIs are used to describe calls."""
-ONCE = frozenset(
+RERUN_SAFE_FUNCTIONS = frozenset(
     {
         *("registerWorkflow", "registerWorkflowWithOptions", "storeHashesOnly", "setConsumer", "setStarter"),
         *("upgradeToAndCall", "setAggregators", "registerKey", "deregisterKey", "withdrawTo"),
@@ -47,7 +47,7 @@ ONCE = frozenset(
     }
 )
 """Contract functions that a command skips when it is run again, so that rerunning is safe."""
-MOST_SHOWN = 2**128
+MAX_DISPLAYED_NUMBER = 2**128
 """Numbers at or above this limit mean "unlimited" and are omitted from call descriptions."""
 
 mined_calls: list[tuple[str, str]] = []
@@ -55,7 +55,7 @@ mined_calls: list[tuple[str, str]] = []
 
 
 @dataclass(slots=True, kw_only=True)
-class ShownSender(TransactionSender):
+class VerboseSender(TransactionSender):
     """A transaction sender that prints each call before sending it, and records the mined calls."""
 
     advise: Advise = attrgetter("advice")
@@ -63,8 +63,8 @@ class ShownSender(TransactionSender):
     async def send(self, call: Call, cause: Cause = Cause.CREATOR) -> Receipt:
         """Show the call, and send it as `TransactionSender` does."""
         assert isinstance(self.chain, EvmChain)
-        function, text = in_words(call, self.chain)
-        note(f"On chain {self.chain.chain_id}: {text}")
+        function, text = describe_call(call, self.chain)
+        print_note(f"On chain {self.chain.chain_id}: {text}")
         # `slots=True` recreates the class, which breaks `super()` without arguments.
         with advised(self.advise):
             receipt = await TransactionSender.send(self, call, cause)
@@ -87,54 +87,54 @@ class Payer:
 
     async def send(self, call: Call, label: str = "Sending the transaction") -> Receipt:
         """Send a transaction and wait until it is mined. Raises ChainError."""
-        return await during(label, self.sender.send(call))
+        return await await_with_progress(label, self.sender.send(call))
 
     async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
         """Deploy a contract unless it already exists. Return its address and the gas used.
 
         Raises ConfigError or ChainError.
         """
-        gas_used = await during(f"Deploying {name}", deploy_once(self.chain, self.sender, code))
+        gas_used = await await_with_progress(f"Deploying {name}", deploy_once(self.chain, self.sender, code))
         return address_of_creation(code), gas_used
 
 
 @asynccontextmanager
 async def quiet_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
     """Yield a payer for the network file's account that does not print its calls. Raises ConfigError or ChainError."""
-    account = paying_account(network)
+    account = load_paying_account(network)
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
         yield Payer(network, chain, TransactionSender.from_config(chain, account, network.chain))
 
 
-def payer_with(
+def create_payer(
     account: SigningAccount, chain: EvmChain, network: NetworkConfig, other: OtherChainConfig | None = None
 ) -> Payer:
     """Create a payer with the network's transaction limits, or with those of the destination chain `other`."""
     if other is not None:
         network = network.model_copy(update={"chain": other.settings()})
-    return Payer(network, chain, sender_of(chain, network, account))
+    return Payer(network, chain, create_sender(chain, network, account))
 
 
-def sender_of(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> ShownSender:
+def create_sender(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> VerboseSender:
     """Create a sender that applies the network's transaction limits and prints each call before sending it."""
-    log_only(logging.ERROR)
-    sender = ShownSender.from_config(chain, account, network.chain)
+    set_up_lazy_logs(logging.ERROR)
+    sender = VerboseSender.from_config(chain, account, network.chain)
     sender.advise = network.chain.advice_for
     return sender
 
 
-def in_words(call: Call, chain: EvmChain) -> tuple[str, str]:
+def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
     """Return the called function's name, and a description of the call with its recipient and value."""
     to, wei, data = receiver_of(call, chain.state_machine), value_of(call), calldata(chain.machine, call)
-    ether = f", with {ETHER.shown(wei)}" if wei else ""
+    ether = f", with {ETHER.format_amount(wei)}" if wei else ""
     if to == FACTORY:
         return "deploy", f"deploy a contract to {address_of_creation(data[WORD_BYTES:], data[:WORD_BYTES])}"
     if not data:
-        return "", f"{ETHER.shown(wei)} to {to}"
-    for contract in (chain.machine, ERC20, *map(load_contract, CALLED)):
+        return "", f"{ETHER.format_amount(wei)} to {to}"
+    for contract in (chain.machine, ERC20, *map(load_contract, KNOWN_CONTRACTS)):
         with suppress(ValueError):
-            function, arguments = contract.called(data)
-            shown = ", ".join(_shown(arguments))
+            function, arguments = contract.decode_call(data)
+            shown = ", ".join(_format_arguments(arguments))
             return function, f"{function}{f'({shown})' if shown else ''} of {to}{ether}"
     return "", f"a call of {to}{ether}"
 
@@ -144,7 +144,7 @@ def mined_calls_text() -> str:
     if not mined_calls:
         return ""
     lines = "\n".join(f"  {text}" for _, text in mined_calls)
-    is_safe = all(function in ONCE for function, _ in mined_calls)
+    is_safe = all(function in RERUN_SAFE_FUNCTIONS for function, _ in mined_calls)
     advice = (
         "Run the command again to resume from this point."
         if is_safe
@@ -153,7 +153,7 @@ def mined_calls_text() -> str:
     return f"These transactions were already mined:\n{lines}\n→ {advice}"
 
 
-def _shown(arguments: Iterable[Any]) -> Iterator[str]:
+def _format_arguments(arguments: Iterable[Any]) -> Iterator[str]:
     """Yield the displayable arguments: strings, addresses and numbers, and the strings and addresses in structs or
     lists.
     """
@@ -161,7 +161,7 @@ def _shown(arguments: Iterable[Any]) -> Iterator[str]:
         match argument:
             case Address() | str() | bool():
                 yield str(argument)
-            case int() if argument < MOST_SHOWN:
+            case int() if argument < MAX_DISPLAYED_NUMBER:
                 yield str(argument)
             case tuple() | list():
                 yield from (str(part) for part in argument if isinstance(part, Address | str))

@@ -14,19 +14,19 @@ from typing import Any
 
 import typer
 
-INSIST_S = 2.0
+RECANCEL_INTERVAL_S = 2.0
 """Interval between repeated cancellations. Without them, a library that swallows a cancellation would block shutdown.
 """
 
-RARELY = (50_000, 20, 20)
+GC_THRESHOLDS = (50_000, 20, 20)
 """Garbage collector thresholds for `gc.set_threshold`, raised so that collections are infrequent."""
 
-CLEAN_UP_S = 10.0
+CLEANUP_TIMEOUT_S = 10.0
 """Time allowed for cleanup. A node still running after this has swallowed its cancellation and is cancelled again."""
 
 
 @dataclass(slots=True)
-class Stop:
+class ShutdownRequest:
     """A graceful shutdown request, with the time that the node has to drain its work."""
 
     asked: asyncio.Event = field(default_factory=asyncio.Event)
@@ -35,7 +35,7 @@ class Stop:
     """
 
 
-def say_ready(port: int | None) -> None:
+def print_ready(port: int | None) -> None:
     """Print `ready` for the parent process. A failed write does not stop the node."""
     try:
         typer.echo("ready" if port is None else f"ready {port}")
@@ -45,19 +45,19 @@ def say_ready(port: int | None) -> None:
             os.dup2(devnull.fileno(), sys.stdout.fileno())
 
 
-def run_node(node: Coroutine[Any, Any, None], stop: Stop) -> None:
+def run_node(node: Coroutine[Any, Any, None], stop: ShutdownRequest) -> None:
     """Run a node with `run_until_signal`, on uvloop if it is installed."""
     new_event_loop: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop
     with suppress(ImportError):  # uvloop has no wheel for some platforms
         new_event_loop = import_module("uvloop").new_event_loop
     # A node creates few reference cycles, so collecting after every 700 allocations (the default) wastes time.
-    gc.set_threshold(*RARELY)
+    gc.set_threshold(*GC_THRESHOLDS)
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        runner.run(until_told_to_stop(node, stop=stop))
+        runner.run(run_until_signal(node, stop=stop))
 
 
-async def until_told_to_stop(
-    node: Coroutine[Any, Any, None], grace_s: float = 0.0, stop: Stop | None = None
+async def run_until_signal(
+    node: Coroutine[Any, Any, None], grace_s: float = 0.0, stop: ShutdownRequest | None = None
 ) -> None:
     """Run the node until SIGINT, SIGTERM or SIGHUP, then cancel it and wait for its cleanup.
 
@@ -77,15 +77,15 @@ async def until_told_to_stop(
 
     def end() -> None:
         task.cancel()
-        loop.call_later(grace_s + INSIST_S, insist)
-        loop.call_later(grace_s + CLEAN_UP_S, task.cancel)
+        loop.call_later(grace_s + RECANCEL_INTERVAL_S, insist)
+        loop.call_later(grace_s + CLEANUP_TIMEOUT_S, task.cancel)
 
     def insist() -> None:
         if task.done():
             return
         for remaining_task in asyncio.all_tasks(loop) - {task, supervisor}:
             remaining_task.cancel()
-        loop.call_later(INSIST_S, insist)
+        loop.call_later(RECANCEL_INTERVAL_S, insist)
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # nohup ignores SIGHUP on purpose.

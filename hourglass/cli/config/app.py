@@ -14,15 +14,20 @@ from rich.text import Text
 
 from hourglass.chain.endpoints.urls import masked, socket_path
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.output import ANY_WIDTH, Format, Output
-from hourglass.cli.common.screen import Screen, note, out
-from hourglass.cli.config.given_settings import GivenSettings, Line
-from hourglass.cli.config.loading import check_settings, given_to_node
-from hourglass.cli.config.model_fields import SettingPath, name_of, spelled, values_in
-from hourglass.cli.config.models import NodeType, SettingsKind, model_of
-from hourglass.cli.config.schema import schema_of
+from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
+from hourglass.cli.common.screen import Screen, out, print_note
+from hourglass.cli.config.given_settings import FileLocation, RawSettings
+from hourglass.cli.config.loading import check_settings, read_raw_node_settings
+from hourglass.cli.config.model_fields import (
+    SettingPath,
+    format_setting_path,
+    iter_setting_values,
+    setting_name,
+)
+from hourglass.cli.config.models import NodeType, SettingsKind, load_settings_model
+from hourglass.cli.config.schema import build_schema
 
-WORDS = {"null": "none", "[]": "empty", "{}": "empty"}
+EMPTY_VALUE_LABELS = {"null": "none", "[]": "empty", "{}": "empty"}
 
 
 HIDDEN = "(not shown)"
@@ -31,7 +36,7 @@ DEFAULT = "default"
 
 
 @dataclass(frozen=True, slots=True)
-class Explained:
+class EffectiveSetting:
     """An effective setting, with its value and source."""
 
     setting: str
@@ -41,21 +46,25 @@ class Explained:
     """The source of the value: `FILE:LINE`, the name of an environment variable, or DEFAULT."""
 
 
-def explained(settings: BaseModel, given: GivenSettings) -> Iterator[Explained]:
+def effective_settings(settings: BaseModel, given: RawSettings) -> Iterator[EffectiveSetting]:
     """Yield all effective settings, in the order in which they are documented."""
-    for path, value in values_in(settings):
+    for path, value in iter_setting_values(settings):
         if isinstance(value, dict) and value:
             for name in value:
-                yield Explained(spelled((*path, name)), HIDDEN, _told(given, (*path, name)))
+                yield EffectiveSetting(
+                    format_setting_path((*path, name)), HIDDEN, _format_origin(given, (*path, name))
+                )
         elif value == () or not isinstance(value, BaseModel | tuple):
             # Detect URLs by the setting's name, because a URL without a scheme can also contain a secret.
-            is_url = name_of(path).endswith(("url", "urls"))
-            yield Explained(spelled(path), _shown(value, is_url), _told(given, path))
+            is_url = setting_name(path).endswith(("url", "urls"))
+            yield EffectiveSetting(
+                format_setting_path(path), _display_value(value, is_url), _format_origin(given, path)
+            )
 
 
-def _told(given: GivenSettings, path: SettingPath) -> str:
+def _format_origin(given: RawSettings, path: SettingPath) -> str:
     match given.origin(path):
-        case Line(file, place):
+        case FileLocation(file, place):
             return f"{file}:{place.line}" if place else str(file)
         case None:
             return DEFAULT
@@ -63,17 +72,17 @@ def _told(given: GivenSettings, path: SettingPath) -> str:
             return variable
 
 
-def _shown(value: object, is_url: bool) -> object:
+def _display_value(value: object, is_url: bool) -> object:
     match value:
         case str() if is_url or "://" in value:
-            return ",".join(map(_masked, value.split(",")))
+            return ",".join(map(_mask_url, value.split(",")))
         case Path():
             return str(value)
         case _:
             return value
 
 
-def _masked(url: str) -> str:
+def _mask_url(url: str) -> str:
     try:
         return masked(url) if "://" in url or socket_path(url) else masked(f"//{url}").removeprefix("://")
     except ValueError:  # invalid port
@@ -95,12 +104,12 @@ def explain(
     The command does not open keys or contact servers. It shows only the host of each URL, and hides the values of the
     handlers' environment variables. It exits with code 2 if the settings are invalid.
     """
-    model = model_of(node)
-    given = given_to_node(config, model, os.environ)
+    model = load_settings_model(node)
+    given = read_raw_node_settings(config, model, os.environ)
     settings = check_settings(given, model)
-    for variable in given.unfit:
-        note(str(variable))
-    rows = list(explained(settings, given))
+    for variable in given.ignored_variables:
+        print_note(str(variable))
+    rows = list(effective_settings(settings, given))
     if output is Format.json:
         typer.echo(json.dumps([asdict(row) for row in rows], indent=2))
         return
@@ -108,9 +117,9 @@ def explain(
     table = Table(*columns, header_style="bold", box=None, pad_edge=False)
     for row in rows:
         style = "dim" if row.origin == DEFAULT else None
-        table.add_row(*map(Text, (row.setting, row.origin, _plain(row.value))), style=style)
+        table.add_row(*map(Text, (row.setting, row.origin, _format_value(row.value))), style=style)
     # A terminal wraps long lines; grep needs them whole.
-    Screen(width=None if out.is_terminal else ANY_WIDTH).print(table)
+    Screen(width=None if out.is_terminal else UNLIMITED_WIDTH).print(table)
 
 
 @app.command()
@@ -123,11 +132,11 @@ def schema(
     ],
 ) -> None:
     """Print the JSON schema of a settings file, for editors and for tools that write such files."""
-    typer.echo(json.dumps(schema_of(kind), indent=2))
+    typer.echo(json.dumps(build_schema(kind), indent=2))
 
 
-def _plain(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, str):
         return value
     written = json.dumps(value)
-    return WORDS.get(written, written)
+    return EMPTY_VALUE_LABELS.get(written, written)

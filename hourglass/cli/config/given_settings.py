@@ -6,13 +6,13 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from hourglass.cli.config.model_fields import SettingPath, spelled
-from hourglass.cli.config.variables import Unfit, overrides, with_override
+from hourglass.cli.config.model_fields import SettingPath, format_setting_path
+from hourglass.cli.config.variables import IgnoredVariable, read_overrides, with_override
 from hourglass.cli.config.yaml_text import TextPosition, YamlText
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class FileLocation:
     """A location in a settings file."""
 
     file: Path
@@ -25,7 +25,7 @@ class Line:
 
 
 @dataclass(frozen=True, slots=True)
-class GivenSettings:
+class RawSettings:
     """Unvalidated settings values, with the source of each."""
 
     values: object
@@ -33,40 +33,40 @@ class GivenSettings:
     text: YamlText | None = None
     variables: Mapping[SettingPath, str] = field(default_factory=dict)
     """The name of the environment variable that overrides each setting, by setting path."""
-    unfit: tuple[Unfit, ...] = ()
+    ignored_variables: tuple[IgnoredVariable, ...] = ()
     """Environment variables that look like settings but have no effect."""
 
-    def overridden(self, environment: Mapping[str, str], model: type[BaseModel]) -> "GivenSettings":
+    def with_overrides(self, environment: Mapping[str, str], model: type[BaseModel]) -> "RawSettings":
         """Return a copy of these settings with the environment variable overrides applied."""
         values, variables = self.values, {}
-        found, unfit = overrides(environment, model)
+        found, unfit = read_overrides(environment, model)
         for override in found:
             try:
                 values = with_override(values, override.path, override.value)
             except LookupError:
-                problem = f"`{spelled(override.path)}` does not fit the other settings."
-                unfit.append(Unfit(override.variable, problem))
+                problem = f"`{format_setting_path(override.path)}` does not fit the other settings."
+                unfit.append(IgnoredVariable(override.variable, problem))
             else:
                 variables[override.path] = override.variable
         # A variable referenced by a setting, such as the value of `password_env`, is not itself a setting.
-        named = set(texts_in(values))
+        named = set(iter_strings(values))
         unfit = [ignored for ignored in unfit if ignored.variable not in named]
-        return GivenSettings(values, self.file, self.text, variables, tuple(unfit))
+        return RawSettings(values, self.file, self.text, variables, tuple(unfit))
 
-    def origin(self, path: SettingPath) -> Line | str | None:
+    def origin(self, path: SettingPath) -> FileLocation | str | None:
         """Return the file location or environment variable that sets `path`, or None if the default applies."""
         for length in range(len(path), 0, -1):
             if path[:length] in self.variables:
                 return self.variables[path[:length]]
         place = None if self.text is None else self.text.place(path)
-        return None if place is None or self.file is None else Line(self.file, place)
+        return None if place is None or self.file is None else FileLocation(self.file, place)
 
-    def nearest(self, path: SettingPath) -> Line | str:
+    def nearest_origin(self, path: SettingPath) -> FileLocation | str:
         """Return the source of the setting, or else the source of its closest enclosing section."""
         for length in range(len(path), 0, -1):
             if (found := self.origin(path[:length])) is not None:
                 return found
-        return "the environment" if self.file is None else Line(self.file, None)
+        return "the environment" if self.file is None else FileLocation(self.file, None)
 
     def variables_in(self, path: SettingPath) -> list[str]:
         """Return the environment variables that override settings inside the section at `path`."""
@@ -77,7 +77,7 @@ class GivenSettings:
         ]
 
 
-def texts_in(values: object) -> Iterator[str]:
+def iter_strings(values: object) -> Iterator[str]:
     """Yield every string in a nested structure. Nodes shared through YAML aliases are visited once."""
     pending, seen = [values], set()
     while pending:

@@ -9,69 +9,73 @@ from typing import TypeVar
 from pydantic import BaseModel, ValidationError
 
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.config.given_settings import GivenSettings, Line
-from hourglass.cli.config.model_fields import name_of, values_in
+from hourglass.cli.config.given_settings import FileLocation, RawSettings
+from hourglass.cli.config.model_fields import iter_setting_values, setting_name
 from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
-from hourglass.secrets.files import decoded
+from hourglass.secrets.files import decode_text
 
 Model = TypeVar("Model", bound=BaseModel)
 
-PLUGINS_OFF = "PYDANTIC_DISABLE_PLUGINS"
+DISABLE_PLUGINS_ENV_VAR = "PYDANTIC_DISABLE_PLUGINS"
 
 log = Logger()
 
 
 def load_settings(path: Path, model: type[Model]) -> Model:
     """Read a settings file. Raises ConfigError(INVALID_CONFIG) with file, line and setting."""
-    return check_settings(given_by_file(path), model)
+    return check_settings(read_raw_settings(path), model)
 
 
 def load_node_settings(path: Path | None, model: type[Model]) -> Model:
     """Load a node's settings from its file, with environment overrides. Raises ConfigError(INVALID_CONFIG)."""
-    given = given_to_node(path, model, os.environ)
-    for ignored in given.unfit:
+    given = read_raw_node_settings(path, model, os.environ)
+    for ignored in given.ignored_variables:
         log.warning("a variable has no effect", variable=ignored.variable, advice=ignored.problem)
     return check_settings(given, model)
 
 
-def given_to_node(path: Path | None, model: type[BaseModel], environment: Mapping[str, str]) -> GivenSettings:
+def read_raw_node_settings(
+    path: Path | None, model: type[BaseModel], environment: Mapping[str, str]
+) -> RawSettings:
     """Return a node's unvalidated settings from its file and the environment.
 
     Raises ConfigError(INVALID_CONFIG) for invalid YAML, or for a variable that is clearly meant as a setting but has no
     effect. Variables that may belong to other programs are only listed in the result.
     """
-    given = GivenSettings(None, None) if path is None else given_by_file(path)
-    given = given.overridden(environment, model)
-    if problems := [str(ignored) for ignored in given.unfit if not ignored.may_be_foreign]:
-        raise _refusal(problems)
+    given = RawSettings(None, None) if path is None else read_raw_settings(path)
+    given = given.with_overrides(environment, model)
+    if problems := [str(ignored) for ignored in given.ignored_variables if not ignored.may_be_foreign]:
+        raise _settings_error(problems)
     if path is None and not given.variables:
         raise invalid_config("No settings: name the node's file with --config, or set HOURGLASS_… variables.")
     return given
 
 
-def given_by_file(path: Path) -> GivenSettings:
+def read_raw_settings(path: Path) -> RawSettings:
     """Read unvalidated settings from a file. Raises ConfigError(INVALID_CONFIG) for unreadable or invalid YAML."""
     try:
-        text = decoded(path.read_bytes())
+        text = decode_text(path.read_bytes())
     except OSError as error:
         raise invalid_config(f"{path}: {error.strerror}.") from error
     except ValueError as error:
         raise invalid_config(f"{path}: {error}.") from None
-    return given_by_text(text, path)
+    return parse_raw_settings(text, path)
 
 
-def given_by_text(text: str, path: Path) -> GivenSettings:
+def parse_raw_settings(text: str, path: Path) -> RawSettings:
     """Parse unvalidated settings from a file's text. Raises ConfigError(INVALID_CONFIG) if it is not valid YAML."""
     try:
         read = YamlText.read(text)
     except YamlTextError as error:
-        raise invalid_config(f"{Line(path, error.place)} is not valid YAML: {error.problem}.") from None
-    return GivenSettings(read.values, path, read)
+        raise invalid_config(
+            f"{FileLocation(path, error.place)} is not valid YAML: {error.problem}."
+        ) from None
+    return RawSettings(read.values, path, read)
 
 
-def check_settings(given: GivenSettings, model: type[Model]) -> Model:
+def check_settings(given: RawSettings, model: type[Model]) -> Model:
     """Validate raw settings against the model. Raises ConfigError(INVALID_CONFIG)."""
     try:
         with _no_plugins():
@@ -80,7 +84,7 @@ def check_settings(given: GivenSettings, model: type[Model]) -> Model:
         from hourglass.cli.config.error_texts import error_texts
 
         # Drop the original exception, because it contains the values, which may be secret.
-        raise _refusal(error_texts(error, given, model)) from None
+        raise _settings_error(error_texts(error, given, model)) from None
 
 
 @contextmanager
@@ -88,23 +92,23 @@ def _no_plugins() -> Iterator[None]:
     """Disable pydantic plugins. Pydantic would otherwise scan all installed packages and pass the settings to any
     plugins.
     """
-    before = os.environ.get(PLUGINS_OFF)
-    os.environ[PLUGINS_OFF] = "1"
+    before = os.environ.get(DISABLE_PLUGINS_ENV_VAR)
+    os.environ[DISABLE_PLUGINS_ENV_VAR] = "1"
     try:
         yield
     finally:
-        del os.environ[PLUGINS_OFF]
+        del os.environ[DISABLE_PLUGINS_ENV_VAR]
         if before is not None:
-            os.environ[PLUGINS_OFF] = before
+            os.environ[DISABLE_PLUGINS_ENV_VAR] = before
 
 
-def _refusal(sentences: list[str]) -> ConfigError:
+def _settings_error(sentences: list[str]) -> ConfigError:
     return invalid_config(
         sentences[0] if len(sentences) == 1 else "\n- ".join(("Several settings are wrong:", *sentences))
     )
 
 
-def files_named(settings: BaseModel, names: Collection[str]) -> list[Path]:
+def referenced_files(settings: BaseModel, names: Collection[str]) -> list[Path]:
     """Return the distinct paths that settings with these names refer to, in any section."""
-    files = ((path, value) for path, value in values_in(settings) if isinstance(value, Path))
-    return sorted({file for path, file in files if name_of(path) in names})
+    files = ((path, value) for path, value in iter_setting_values(settings) if isinstance(value, Path))
+    return sorted({file for path, file in files if setting_name(path) in names})

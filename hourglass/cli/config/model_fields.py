@@ -11,12 +11,12 @@ SettingPath = tuple[str | int, ...]
 """The names and list indexes that lead to a setting."""
 
 
-def spelled(path: SettingPath) -> str:
+def format_setting_path(path: SettingPath) -> str:
     """Format a setting's path as the documentation writes it, for example `operator_sets[0].avs`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")
 
 
-def name_of(path: SettingPath) -> str:
+def setting_name(path: SettingPath) -> str:
     """Return the last name in a setting's path. For a list entry, this is the name of the list."""
     return next(part for part in reversed(path) if isinstance(part, str))
 
@@ -26,7 +26,7 @@ def is_optional(annotation: Any) -> bool:
     return get_origin(annotation) in (UnionType, Union) and type(None) in get_args(annotation)
 
 
-def required(annotation: Any) -> Any:
+def unwrap_annotation(annotation: Any) -> Any:
     """Strip `None` and `Annotated` validators from a type annotation."""
     if is_optional(annotation):
         annotation = next(member for member in get_args(annotation) if member is not type(None))
@@ -35,61 +35,61 @@ def required(annotation: Any) -> Any:
 
 def is_list(annotation: Any) -> bool:
     """Return True if the setting is a variable-length list."""
-    return get_origin(required(annotation)) is tuple
+    return get_origin(unwrap_annotation(annotation)) is tuple
 
 
 def is_map(annotation: Any) -> bool:
     """Return True if the setting is a map with user-defined keys."""
-    return get_origin(required(annotation)) is dict
+    return get_origin(unwrap_annotation(annotation)) is dict
 
 
-def section(annotation: Any) -> type[BaseModel] | None:
+def section_model(annotation: Any) -> type[BaseModel] | None:
     """Return the model if the annotation is a settings section, otherwise None."""
-    kind = required(annotation)
+    kind = unwrap_annotation(annotation)
     return kind if isinstance(kind, type) and issubclass(kind, BaseModel) else None
 
 
-def part_of(annotation: Any, name: str | int) -> Any:
+def child_annotation(annotation: Any, name: str | int) -> Any:
     """Return the annotation of the child with this name or index, or None if no such child can exist."""
-    if (model := section(annotation)) is not None:
+    if (model := section_model(annotation)) is not None:
         field = model.model_fields.get(str(name))
         return None if field is None else field.annotation
     if is_list(annotation) and isinstance(name, int):
-        return get_args(required(annotation))[0]
-    return get_args(required(annotation))[1] if is_map(annotation) else None
+        return get_args(unwrap_annotation(annotation))[0]
+    return get_args(unwrap_annotation(annotation))[1] if is_map(annotation) else None
 
 
-def part_at(annotation: Any, path: SettingPath) -> Any:
+def annotation_at(annotation: Any, path: SettingPath) -> Any:
     """Return the annotation at the end of `path`, or None if the path cannot exist."""
     for part in path:
-        annotation = part_of(annotation, part)
+        annotation = child_annotation(annotation, part)
     return annotation
 
 
-def names_in(annotation: Any) -> tuple[str, ...]:
+def field_names(annotation: Any) -> tuple[str, ...]:
     """Return a section's field names, or an empty tuple if the annotation is not a section."""
-    block = section(annotation)
+    block = section_model(annotation)
     return () if block is None else tuple(block.model_fields)
 
 
-def settings_of(annotation: Any, path: SettingPath = ()) -> Iterator[SettingPath]:
+def iter_setting_paths(annotation: Any, path: SettingPath = ()) -> Iterator[SettingPath]:
     """Yield the path of every setting and section, without descending into lists."""
-    for name in names_in(annotation):
+    for name in field_names(annotation):
         yield (*path, name)
-        yield from settings_of(part_of(annotation, name), (*path, name))
+        yield from iter_setting_paths(child_annotation(annotation, name), (*path, name))
 
 
-def values_in(value: object, path: SettingPath = ()) -> Iterator[tuple[SettingPath, object]]:
+def iter_setting_values(value: object, path: SettingPath = ()) -> Iterator[tuple[SettingPath, object]]:
     """Yield (path, value) for every section, list and scalar in the settings, parents first."""
     yield path, value
     parts = value if isinstance(value, BaseModel) else enumerate(value) if isinstance(value, tuple) else ()
     for name, part in parts:
-        yield from values_in(part, (*path, name))
+        yield from iter_setting_values(part, (*path, name))
 
 
-def meant_by(model: type[BaseModel], path: SettingPath) -> SettingPath | None:
+def suggest_setting(model: type[BaseModel], path: SettingPath) -> SettingPath | None:
     """Suggest the setting that a misspelled path refers to: a similar name, or the same name in another section."""
     block, name = path[:-1], str(path[-1])
-    for close in get_close_matches(name, names_in(part_at(model, block)), n=1):
+    for close in get_close_matches(name, field_names(annotation_at(model, block)), n=1):
         return (*block, close)
-    return next((candidate for candidate in settings_of(model) if candidate[-1] == name), None)
+    return next((candidate for candidate in iter_setting_paths(model) if candidate[-1] == name), None)

@@ -34,7 +34,7 @@ MODELS = {
 """The module and class of each settings model. They are imported lazily, because they pull in much of the codebase."""
 
 
-def model_of(kind: SettingsKind | NodeType) -> type[BaseModel]:
+def load_settings_model(kind: SettingsKind | NodeType) -> type[BaseModel]:
     """Import and return the settings model for this type of file."""
     module, name = MODELS[kind.value]
     model: type[BaseModel] = getattr(import_module(module), name)

@@ -10,32 +10,32 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
-from hourglass.cli.config.models import SettingsKind, model_of
+from hourglass.cli.config.models import SettingsKind, load_settings_model
 from hourglass.settings.types import StrictModel
 
 
-def schema_of(kind: SettingsKind) -> dict[str, Any]:
+def build_schema(kind: SettingsKind) -> dict[str, Any]:
     """Build the JSON schema that editors use to complete and validate this type of settings file."""
-    schema = model_of(kind).model_json_schema(schema_generator=_Described)
-    return {"$schema": _Described.schema_dialect, **schema}
+    schema = load_settings_model(kind).model_json_schema(schema_generator=_SchemaGenerator)
+    return {"$schema": _SchemaGenerator.schema_dialect, **schema}
 
 
-def words_of(model: type[BaseModel]) -> dict[str, str]:
+def setting_descriptions(model: type[BaseModel]) -> dict[str, str]:
     """Return the docstring of each documented setting in a section, by setting name."""
     from aggregator.config import PaceConfig
-    from aggregator.leader_rotation import Pace
+    from aggregator.leader_rotation import TimingConfig
 
     if model is PaceConfig:
         # PaceConfig mirrors the fields of Pace, where they are documented.
-        return attribute_words(Pace)
+        return attribute_docstrings(TimingConfig)
     descriptions: dict[str, str] = {}
     for base in reversed(model.__mro__):
         if issubclass(base, StrictModel):
-            descriptions |= attribute_words(base)
+            descriptions |= attribute_docstrings(base)
     return descriptions
 
 
-class _Described(GenerateJsonSchema):
+class _SchemaGenerator(GenerateJsonSchema):
     """A schema generator that adds the settings' docstrings as descriptions and omits redundant titles."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
@@ -46,13 +46,13 @@ class _Described(GenerateJsonSchema):
         model = schema["cls"]
         found.pop("title", None)
         found["description"] = one_line(model.__doc__)
-        for name, description in words_of(model).items():
+        for name, description in setting_descriptions(model).items():
             if name in found["properties"]:
                 found["properties"][name]["description"] = description
         return found
 
 
-def attribute_words(owner: ModuleType | type) -> dict[str, str]:
+def attribute_docstrings(owner: ModuleType | type) -> dict[str, str]:
     """Return the attribute docstrings of a class or module by name, each collapsed to one line."""
     body = ast.parse(inspect.getsource(owner)).body
     match body:

@@ -8,7 +8,7 @@ from pydantic import BaseModel
 
 from hourglass.chain.endpoints.urls import socket_path
 from hourglass.chain.transactions.account_config import Web3SignerConfig
-from hourglass.cli.config.model_fields import SettingPath, values_in
+from hourglass.cli.config.model_fields import SettingPath, iter_setting_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class SecretReference:
 
 def secret_references(settings: BaseModel) -> Iterator[SecretReference]:
     """Yield every setting that references an external resource."""
-    for path, value in values_in(settings):
+    for path, value in iter_setting_values(settings):
         match value:
             case Web3SignerConfig():
                 yield SecretReference(path, "an account in a Web3Signer")

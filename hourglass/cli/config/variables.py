@@ -17,24 +17,24 @@ from pydantic import BaseModel
 
 from hourglass.cli.config.model_fields import (
     SettingPath,
+    annotation_at,
+    child_annotation,
+    field_names,
+    format_setting_path,
     is_list,
     is_map,
     is_optional,
-    meant_by,
-    names_in,
-    part_at,
-    part_of,
-    required,
-    settings_of,
-    spelled,
+    iter_setting_paths,
+    suggest_setting,
+    unwrap_annotation,
 )
 from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 
 PREFIX = "HOURGLASS_"
-INTO = "__"
-NOTHING = "null"
+NESTING_SEPARATOR = "__"
+NULL_VALUE = "null"
 """The value that unsets an optional setting."""
-SURELY_MEANT = 0.85
+TYPO_SIMILARITY_CUTOFF = 0.85
 """Minimum similarity (0 to 1) to a setting at which a name without a double underscore is reported as a misspelling."""
 
 
@@ -48,7 +48,7 @@ class Override:
 
 
 @dataclass(frozen=True, slots=True)
-class Unfit:
+class IgnoredVariable:
     """An environment variable that looks like a setting but has no effect, with the reason."""
 
     variable: str
@@ -60,16 +60,18 @@ class Unfit:
         return f"{self.variable}: {self.problem}"
 
 
-def overrides(environment: Mapping[str, str], model: type[BaseModel]) -> tuple[list[Override], list[Unfit]]:
+def read_overrides(
+    environment: Mapping[str, str], model: type[BaseModel]
+) -> tuple[list[Override], list[IgnoredVariable]]:
     """Return the environment's overrides, sections before their children, and the variables that have no effect."""
     valid, ignored = [], []
     for variable, text in environment.items():
         if not variable.startswith(PREFIX):
             continue
-        match _read(variable, text, model):
+        match _parse_variable(variable, text, model):
             case Override() as parsed:
                 valid.append(parsed)
-            case Unfit() as parsed:
+            case IgnoredVariable() as parsed:
                 ignored.append(parsed)
     # Sort list entries by index, because each entry may append to the list.
     return sorted(
@@ -77,14 +79,14 @@ def overrides(environment: Mapping[str, str], model: type[BaseModel]) -> tuple[l
     ), ignored
 
 
-def variable_of(model: type[BaseModel], path: SettingPath) -> str:
+def variable_name(model: type[BaseModel], path: SettingPath) -> str:
     """Return the name of the environment variable that sets `path`."""
     annotation: Any = model
     parts = []
     for part in path:
         parts.append(str(part) if is_map(annotation) else str(part).upper())
-        annotation = part_of(annotation, part)
-    return PREFIX + INTO.join(parts)
+        annotation = child_annotation(annotation, part)
+    return PREFIX + NESTING_SEPARATOR.join(parts)
 
 
 def with_override(values: Any, path: SettingPath, value: object) -> Any:
@@ -107,57 +109,68 @@ def with_override(values: Any, path: SettingPath, value: object) -> Any:
     return {**block, part: with_override(block.get(part), below, value)}
 
 
-def _read(variable: str, text: str, model: type[BaseModel]) -> Override | Unfit | None:
-    words = variable.removeprefix(PREFIX).split(INTO)
-    path, annotation = _followed(model, words)
+def _parse_variable(variable: str, text: str, model: type[BaseModel]) -> Override | IgnoredVariable | None:
+    words = variable.removeprefix(PREFIX).split(NESTING_SEPARATOR)
+    path, annotation = _resolve_path(model, words)
     if annotation is None:
-        return _unknown(variable, path, words, model)
-    if text == "" and not is_map(part_at(model, path[:-1])):
-        return Unfit(variable, f"it is empty: give `{spelled(path)}` a value, or unset the variable.")
+        return _describe_unknown_variable(variable, path, words, model)
+    if text == "" and not is_map(annotation_at(model, path[:-1])):
+        return IgnoredVariable(
+            variable, f"it is empty: give `{format_setting_path(path)}` a value, or unset the variable."
+        )
     try:
-        return Override(variable, path, _value(text, annotation))
+        return Override(variable, path, _parse_value(text, annotation))
     except YamlTextError as error:
-        return Unfit(variable, f"the value of `{spelled(path)}` is not valid YAML: {error.problem}.")
+        return IgnoredVariable(
+            variable, f"the value of `{format_setting_path(path)}` is not valid YAML: {error.problem}."
+        )
 
 
-def _followed(model: type[BaseModel], words: list[str]) -> tuple[SettingPath, Any]:
+def _resolve_path(model: type[BaseModel], words: list[str]) -> tuple[SettingPath, Any]:
     """Resolve the parts of a variable name to a setting path and its annotation (None for an unknown setting)."""
     annotation: Any = model
     path: SettingPath = ()
     for number, word in enumerate(words):
         if is_map(annotation):
-            return (*path, INTO.join(words[number:])), part_of(annotation, word)
+            return (*path, NESTING_SEPARATOR.join(words[number:])), child_annotation(annotation, word)
         # Require upper case. If several spellings were accepted, their order in the environment would decide the value.
-        named: str | int | None = next((name for name in names_in(annotation) if name.upper() == word), None)
+        named: str | int | None = next(
+            (name for name in field_names(annotation) if name.upper() == word), None
+        )
         if is_list(annotation) and word.isascii() and word.isdigit():
             named = int(word)
         if named is None:
             return (*path, word.lower()), None
-        path, annotation = (*path, named), part_of(annotation, named)
+        path, annotation = (*path, named), child_annotation(annotation, named)
     return path, annotation
 
 
-def _value(text: str, annotation: Any) -> object:
-    if is_optional(annotation) and text == NOTHING:
+def _parse_value(text: str, annotation: Any) -> object:
+    if is_optional(annotation) and text == NULL_VALUE:
         return None
-    kind = required(annotation)
+    kind = unwrap_annotation(annotation)
     if isinstance(kind, type) and issubclass(kind, str | Path | Enum):
         return text
     return YamlText.read(text).values
 
 
-def _unknown(variable: str, path: SettingPath, words: list[str], model: type[BaseModel]) -> Unfit | None:
+def _describe_unknown_variable(
+    variable: str, path: SettingPath, words: list[str], model: type[BaseModel]
+) -> IgnoredVariable | None:
     if len(words) == 1:
-        flat = {"_".join(map(str, setting_path)).upper(): setting_path for setting_path in settings_of(model)}
-        close = get_close_matches(words[0], flat, n=1, cutoff=SURELY_MEANT)
-        suggestion = variable_of(model, flat[close[0]]) if close else None
+        flat = {
+            "_".join(map(str, setting_path)).upper(): setting_path
+            for setting_path in iter_setting_paths(model)
+        }
+        close = get_close_matches(words[0], flat, n=1, cutoff=TYPO_SIMILARITY_CUTOFF)
+        suggestion = variable_name(model, flat[close[0]]) if close else None
         return (
             None
             if suggestion is None
-            else Unfit(variable, f"unknown setting; did you mean {suggestion}?", True)
+            else IgnoredVariable(variable, f"unknown setting; did you mean {suggestion}?", True)
         )
-    suggested_path = meant_by(model, path)
+    suggested_path = suggest_setting(model, path)
     advice = "`hourglass config schema` lists all settings."
     if suggested_path is not None:
-        advice = f"did you mean {INTO.join((variable_of(model, suggested_path), *words[len(path) :]))}?"
-    return Unfit(variable, f"unknown setting `{spelled(path)}`; {advice}")
+        advice = f"did you mean {NESTING_SEPARATOR.join((variable_name(model, suggested_path), *words[len(path) :]))}?"
+    return IgnoredVariable(variable, f"unknown setting `{format_setting_path(path)}`; {advice}")

@@ -9,7 +9,7 @@ import yaml
 if TYPE_CHECKING:
     from hourglass.cli.config.model_fields import SettingPath
 
-NO_YAML = (
+YAML_ERRORS = (
     yaml.YAMLError,
     ArithmeticError,
     AttributeError,
@@ -19,7 +19,7 @@ NO_YAML = (
     ValueError,
 )
 """The exceptions that PyYAML raises for invalid input. An impossible date, for example, raises a plain ValueError."""
-MERGE = "tag:yaml.org,2002:merge"
+MERGE_TAG = "tag:yaml.org,2002:merge"
 MAX_DEPTH = 64
 """Maximum nesting depth, far above any real settings file. PyYAML gets slower with each level."""
 MAX_VALUES = 100_000
@@ -29,7 +29,7 @@ values.
 QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
 TYPOGRAPHIC_QUOTES = "“”„‟«»‘’‚‛"
 """Quotes that word processors and chat apps substitute for straight quotes. YAML treats them as ordinary characters."""
-TAB = "found character '\\t' that cannot start any token"
+TAB_ERROR_MESSAGE = "found character '\\t' that cannot start any token"
 """The error message that PyYAML gives for a tab character."""
 
 
@@ -67,25 +67,25 @@ class YamlText:
                 return cls(None if root is None else loader.construct_document(root), root)
             finally:
                 loader.dispose()
-        except NO_YAML as error:
+        except YAML_ERRORS as error:
             problem = getattr(error, "problem", None) or type(error).__name__
-            if problem == TAB:
+            if problem == TAB_ERROR_MESSAGE:
                 problem = "a tab is used for indentation, and YAML allows only spaces"
             mark = getattr(error, "problem_mark", None)
-            place = None if mark is None else _place(mark)
+            place = None if mark is None else _to_position(mark)
             # Drop the original exception, because it quotes lines that may contain secrets.
-            raise YamlTextError(QUOTED.sub(_without_text, problem), place) from None
+            raise YamlTextError(QUOTED.sub(_redact_quoted, problem), place) from None
 
     def place(self, path: "SettingPath") -> TextPosition | None:
         """The position of a setting's name, or of its list entry; None if it is missing."""
-        mark, _ = self._found(path)
-        return None if mark is None else _place(mark)
+        mark, _ = self._find_node(path)
+        return None if mark is None else _to_position(mark)
 
-    def written(self, path: "SettingPath") -> object:
+    def raw_value(self, path: "SettingPath") -> object:
         """Return a setting with all scalars as their source strings, without type conversion. None if it is missing."""
-        return _written(self._found(path)[1])
+        return _raw_value(self._find_node(path)[1])
 
-    def _found(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
+    def _find_node(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
         node, mark = self._root, None
         for part in path:
             match node, part:
@@ -156,7 +156,7 @@ class _Loader(yaml.SafeLoader):
         node = super().compose_mapping_node(anchor)
         seen = set()
         for key, _ in node.value:
-            if isinstance(key, yaml.ScalarNode) and key.tag != MERGE:
+            if isinstance(key, yaml.ScalarNode) and key.tag != MERGE_TAG:
                 if key.value in seen:
                     raise yaml.MarkedYAMLError(
                         problem="this name appears twice in its block", problem_mark=key.start_mark
@@ -165,22 +165,22 @@ class _Loader(yaml.SafeLoader):
         return node
 
 
-def _written(node: yaml.Node | None) -> object:
+def _raw_value(node: yaml.Node | None) -> object:
     match node:
         case yaml.MappingNode():
-            return {str(_written(name)): _written(value) for name, value in node.value}
+            return {str(_raw_value(name)): _raw_value(value) for name, value in node.value}
         case yaml.SequenceNode():
-            return [_written(item) for item in node.value]
+            return [_raw_value(item) for item in node.value]
         case yaml.ScalarNode():
             return node.value
     return None
 
 
-def _place(mark: yaml.Mark) -> TextPosition:
+def _to_position(mark: yaml.Mark) -> TextPosition:
     return TextPosition(mark.line + 1, mark.column + 1)
 
 
-def _without_text(quoted: re.Match[str]) -> str:
+def _redact_quoted(quoted: re.Match[str]) -> str:
     """Redact a quoted part of a PyYAML error, unless it is a single character or a token name such as '<block end>'."""
     words = quoted[0][1:-1]
     return quoted[0] if len(words) < 2 or words.startswith("<") else "…"

@@ -8,19 +8,19 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
-from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, clock, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import unknown_name
-from hourglass.cli.consumer.deploying import ether_missing, permission_missing
+from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-FEED, STREAM, CALL, STARTER = "PriceFeed", "StreamFeed", "FixedCall", "WorkflowStarter"
-REMOTE = "RemotePriceFeed"
+FEED, STREAM, FIXED_CALL, STARTER = "PriceFeed", "StreamFeed", "FixedCall", "WorkflowStarter"
+REMOTE_PRICE_FEED = "RemotePriceFeed"
 
 
 async def consumer(
@@ -42,45 +42,47 @@ async def consumer(
     Also reports whether the contract lacks a permission or ether. For a custom contract that extends ResultConsumer,
     shows the workflow creator whose results it accepts.
     """
-    with working("Querying the chain"):
+    with show_progress("Querying the chain"):
         remote = None if on_chain is None else await context.remote(on_chain)
-        fields = await _read(address_of(address), await context.chain() if remote is None else remote.chain)
+        fields = await _read_consumer(
+            parse_address_argument(address), await context.chain() if remote is None else remote.chain
+        )
         if remote is not None:
-            fields |= await _believed(address_of(address), remote)
-    show_one(output, fields)
+            fields |= await _read_trusted_quorum(parse_address_argument(address), remote)
+    show_record(output, fields)
 
 
-async def _read(address: Address, chain: EvmChain) -> dict[str, Any]:
-    creator = await _answer(chain, FEED, address, "workflowCreator")
+async def _read_consumer(address: Address, chain: EvmChain) -> dict[str, Any]:
+    creator = await _try_view_single(chain, FEED, address, "workflowCreator")
     if creator is None:
         raise unknown_name(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
-    latest = await _answer(chain, FEED, address, "latestExecution")
+    latest = await _try_view_single(chain, FEED, address, "latestExecution")
     fields = {"consumer": str(address), "creator": str(creator)}
     if latest is not None:
         fields["latest execution"] = latest
-    local_creator = await _answer(chain, REMOTE, address, "creatorHere")
+    local_creator = await _try_view_single(chain, REMOTE_PRICE_FEED, address, "creatorHere")
     if local_creator is not None:
         fields["stands in for the creator"] = str(local_creator)
-    since = await _answer(chain, FEED, address, "notBefore")
+    since = await _try_view_single(chain, FEED, address, "notBefore")
     if since is not None:
-        fields["counts executions since"] = clock(since)
+        fields["counts executions since"] = format_timestamp(since)
     for contract, function, read in (
-        (STREAM, "tableOverlap", _stream_feed),
-        (FEED, "decimals", _feed),
-        (CALL, "target", _call),
-        (STARTER, "nextWorkflow", _starter),
+        (STREAM, "tableOverlap", _read_stream_feed),
+        (FEED, "decimals", _read_price_feed),
+        (FIXED_CALL, "target", _read_fixed_call),
+        (STARTER, "nextWorkflow", _read_starter),
     ):
-        if await _answer(chain, contract, address, function) is not None:
+        if await _try_view_single(chain, contract, address, function) is not None:
             return {"contract": contract} | fields | await read(chain, address)
     return fields
 
 
-async def _believed(address: Address, remote: EvmRemoteDeliveries) -> dict[str, str]:
+async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) -> dict[str, str]:
     """Describe the stake quorum that a destination-chain consumer trusts.
 
     Returns an empty dict for a contract without a `deliveries` function, such as a stream feed.
     """
-    caller = await _answer(remote.chain, FEED, address, "deliveries")
+    caller = await _try_view_single(remote.chain, FEED, address, "deliveries")
     if caller is None:
         return {}
     if caller != remote.address:
@@ -91,54 +93,60 @@ async def _believed(address: Address, remote: EvmRemoteDeliveries) -> dict[str, 
     return {"believes": f"{terms.threshold / 100:g} % of operator set {terms.operator_set}"}
 
 
-async def _feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    decimals, description = [await _answer(chain, FEED, feed, name) for name in ("decimals", "description")]
+async def _read_price_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
+    decimals, description = [
+        await _try_view_single(chain, FEED, feed, name) for name in ("decimals", "description")
+    ]
     fields = {"description": description, "answer": "", "updated": ""}
-    latest = await _answers(chain, FEED, feed, "latestRoundData")
+    latest = await _try_view(chain, FEED, feed, "latestRoundData")
     if latest is not None:
         _, answer, _, updated, _ = latest
-        fields |= {"answer": _decimal(answer, decimals), "updated": clock(updated)}
+        fields |= {"answer": _format_decimal(answer, decimals), "updated": format_timestamp(updated)}
     return fields
 
 
-async def _stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
+async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     """Read a stream feed's state, including the quorum and limits with which it verifies certificates."""
     names = "threshold", "avs", "operatorSetId"
-    threshold, avs, number = [await _answer(chain, STREAM, feed, name) for name in names]
+    threshold, avs, number = [await _try_view_single(chain, STREAM, feed, name) for name in names]
     quorum = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
-    min_stake, age_s = [await _answer(chain, STREAM, feed, name) for name in ("minStake", "maxTableAge")]
+    min_stake, age_s = [
+        await _try_view_single(chain, STREAM, feed, name) for name in ("minStake", "maxTableAge")
+    ]
     limits = {
         "min stake": str(min_stake or 0),
         "max table age": f"{age_s / DAY_S:g} days" if age_s else "none",
     }
-    return await _feed(chain, feed) | {"believes": quorum} | limits
+    return await _read_price_feed(chain, feed) | {"believes": quorum} | limits
 
 
-async def _call(chain: EvmChain, guard: Address) -> dict[str, Any]:
-    target, data = [await _answer(chain, CALL, guard, name) for name in ("target", "data")]
+async def _read_fixed_call(chain: EvmChain, guard: Address) -> dict[str, Any]:
+    target, data = [await _try_view_single(chain, FIXED_CALL, guard, name) for name in ("target", "data")]
     calldata_hex = "0x" + data.hex()
-    missing = await permission_missing(chain, guard, target, data, calldata_hex)
+    missing = await check_call_permission(chain, guard, target, data, calldata_hex)
     return {"target": str(target), "call": calldata_hex, "to do": missing}
 
 
-async def _starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
+async def _read_starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
     machine, workflow, fee = [
-        await _answer(chain, STARTER, starter, name) for name in ("next", "nextWorkflow", "fee")
+        await _try_view_single(chain, STARTER, starter, name) for name in ("next", "nextWorkflow", "fee")
     ]
     return {
         "state machine": str(machine),
         "starts": "0x" + workflow.hex(),
-        "to do": await ether_missing(chain, starter, fee),
+        "to do": await check_starter_balance(chain, starter, fee),
     }
 
 
-async def _answer(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
+async def _try_view_single(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
     """Call a view function and return its first value, or None if the call reverts or the contract is missing."""
-    values = await _answers(chain, contract, address, function)
+    values = await _try_view(chain, contract, address, function)
     return None if values is None else values[0]
 
 
-async def _answers(chain: EvmChain, contract: str, address: Address, function: str) -> tuple[Any, ...] | None:
+async def _try_view(
+    chain: EvmChain, contract: str, address: Address, function: str
+) -> tuple[Any, ...] | None:
     try:
         return await chain.view(load_contract(contract), address, function)
     except RevertedError:
@@ -149,6 +157,6 @@ async def _answers(chain: EvmChain, contract: str, address: Address, function: s
         raise
 
 
-def _decimal(number: int, decimals: int) -> str:
+def _format_decimal(number: int, decimals: int) -> str:
     digits = tuple(map(int, str(abs(number))))
     return f"{Decimal((int(number < 0), digits, -decimals)):f}"

@@ -10,9 +10,9 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER, currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, clock, show_one
+from hourglass.cli.common.output import Format, format_timestamp, show_record
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
@@ -22,7 +22,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
-OWN_FUNCTION = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
+IDENTIFYING_FUNCTIONS = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
 """For each consumer contract type, a view function that the other types lack. Used to detect the type."""
 STARTER_GAS = 1_500_000
 """The `gas_limit` for deliveries to a WorkflowStarter. Since the Amsterdam fork, starting an execution needs more gas
@@ -42,7 +42,9 @@ class ConsumedWorkflow:
     """The names of the phases whose result type the consumer accepts. Empty if no workflow file was given."""
 
     @classmethod
-    def named(cls, context: Context, workflow: str, creator: str | None, *types: type) -> "ConsumedWorkflow":
+    def from_argument(
+        cls, context: Context, workflow: str, creator: str | None, *types: type
+    ) -> "ConsumedWorkflow":
         """Resolve a WORKFLOW argument, which is either a file or a workflow name.
 
         Raises:
@@ -62,7 +64,7 @@ class ConsumedWorkflow:
             )
         return cls(loaded.name, creator_address, workflow, tuple(phases))
 
-    def steps(self, argument: str) -> list[str]:
+    def setup_steps(self, argument: str) -> list[str]:
         """Return the instructions for connecting the workflow to the consumer contract."""
         phase = (
             f"the phase {' or '.join(self.phases)}" if self.phases else "the phase whose result it accepts"
@@ -75,7 +77,7 @@ class ConsumedWorkflow:
 
 
 @dataclass(frozen=True, slots=True)
-class Deployed:
+class DeployedConsumer:
     """A deployed consumer."""
 
     contract: str
@@ -84,7 +86,7 @@ class Deployed:
     """The gas used by the deployment, or 0 if the contract already existed."""
     since: int = 0
     """The contract accepts only results of executions that started at or after this Unix time."""
-    others: tuple[Address, ...] = ()
+    previous_consumers: tuple[Address, ...] = ()
     """Other contracts of the same type to which the registered workflow currently delivers results."""
 
 
@@ -97,24 +99,26 @@ class ConsumerDeployer:
     source: ConsumedWorkflow
     chain_id: int | None = None
     """The destination chain's ID, or None if the consumers are on the state machine's chain."""
-    creator_there: Address | None = None
+    remote_creator: Address | None = None
     """The account that acts for the workflow creator on the destination chain, if any."""
 
-    async def deploy(self, contract: str, *arguments: object) -> Deployed:
+    async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
         """Deploy a consumer contract, or reuse an identical existing deployment.
 
         `arguments` are the constructor arguments that follow the three that all consumers share. Raises ConfigError or
         ChainError.
         """
-        if self.creator_there is not None:
-            contract, arguments = f"Remote{contract}", (*arguments, str(self.creator_there))
+        if self.remote_creator is not None:
+            contract, arguments = f"Remote{contract}", (*arguments, str(self.remote_creator))
         trusted = str(self.deliveries.address), str(self.source.creator), self.source.name
         code = load_contract(contract).creation(*trusted, *arguments)
         deployed, gas_used = await self.payer.deploy(contract, code)
         (since,) = await self.payer.chain.view(load_contract(contract), deployed, "notBefore")
-        return Deployed(contract, deployed, gas_used, since, await self._others(contract, deployed))
+        return DeployedConsumer(
+            contract, deployed, gas_used, since, await self._find_previous_consumers(contract, deployed)
+        )
 
-    async def _others(self, contract: str, deployed: Address) -> tuple[Address, ...]:
+    async def _find_previous_consumers(self, contract: str, deployed: Address) -> tuple[Address, ...]:
         """Find other consumers of the same type in the workflow's latest version.
 
         These are usually deployments by another release, whose different bytecode gives a different address.
@@ -130,26 +134,26 @@ class ConsumerDeployer:
             if consumer is not None and consumer.account != deployed:
                 with suppress(ChainError):
                     await self.payer.chain.view(
-                        load_contract(contract), consumer.account, OWN_FUNCTION[contract]
+                        load_contract(contract), consumer.account, IDENTIFYING_FUNCTIONS[contract]
                     )
                     others.append(consumer.account)
         return tuple(dict.fromkeys(others))
 
-    async def count_as_own(self, starter: Address) -> None:
+    async def authorize_starter(self, starter: Address) -> None:
         """Authorize a starter contract, so that consumers treat its executions as started by the paying account."""
-        if not await self.deliveries.starts_for(self.payer.address, starter):
-            await self.payer.send(self.deliveries.trusting(starter))
+        if not await self.deliveries.is_sponsored_starter(self.payer.address, starter):
+            await self.payer.send(self.deliveries.build_set_starter_call(starter))
 
-    def tell(self, deployed: Deployed, missing: str, output: Format) -> None:
+    def print_deployment(self, deployed: DeployedConsumer, missing: str, output: Format) -> None:
         """Print the deployment and the remaining steps. `missing` is an additional setup step, or empty."""
         if not deployed.gas_used:
             # The address is deterministic, so a third party may have deployed the contract earlier.
-            note(
+            print_note(
                 "The contract already exists. Nothing was sent. It accepts results of executions started since "
-                f"{clock(deployed.since)}; to exclude all executions so far, call its `ignoreEarlier()`."
+                f"{format_timestamp(deployed.since)}; to exclude all executions so far, call its `ignoreEarlier()`."
             )
-        for other in deployed.others:
-            note(
+        for other in deployed.previous_consumers:
+            print_note(
                 f"! {other} currently receives the results, and will until you register the workflow with the new "
                 "address. Its ether and permissions are not transferred."
             )
@@ -161,7 +165,7 @@ class ConsumerDeployer:
         if options:
             consumer = f"Consumer({', '.join((consumer, *options))})"
         argument = f"deliver_to={consumer}"
-        steps = [*self.source.steps(argument), *([missing] if missing else [])]
+        steps = [*self.source.setup_steps(argument), *([missing] if missing else [])]
         fields = {
             "contract": deployed.contract,
             "consumer": str(deployed.address),
@@ -170,13 +174,15 @@ class ConsumerDeployer:
             "gas used": deployed.gas_used,
         }
         is_table = output is Format.table
-        show_one(
+        show_record(
             output,
             fields | ({"to do": "\n".join(steps)} if is_table else {"argument": argument, "to do": steps}),
         )
 
 
-async def permission_missing(chain: EvmChain, guard: Address, target: Address, data: bytes, call: str) -> str:
+async def check_call_permission(
+    chain: EvmChain, guard: Address, target: Address, data: bytes, call: str
+) -> str:
     """Simulate the guard's call, and return an instruction to grant the permission if the call reverts.
 
     Returns an empty string if the call succeeds. `call` is the human-readable form of `data`.
@@ -191,25 +197,25 @@ async def permission_missing(chain: EvmChain, guard: Address, target: Address, d
     return ""
 
 
-async def ether_missing(chain: EvmChain, starter: Address, fee_wei: int) -> str:
+async def check_starter_balance(chain: EvmChain, starter: Address, fee_wei: int) -> str:
     """Return an instruction to fund the starter, or an empty string if it can pay for its next execution."""
     balance = await chain.balance(starter)
     if balance >= fee_wei:
         return ""
     return (
-        f"Send ether to {starter}: an execution costs {ETHER.shown(fee_wei)}, and its balance is "
-        f"{ETHER.shown(balance)}"
+        f"Send ether to {starter}: an execution costs {ETHER.format_amount(fee_wei)}, and its balance is "
+        f"{ETHER.format_amount(balance)}"
     )
 
 
-async def fee_of(chain: EvmChain, workflow: RegisteredWorkflow, payer: Address) -> int:
+async def execution_fee(chain: EvmChain, workflow: RegisteredWorkflow, payer: Address) -> int:
     """Return the price of one execution in wei. Raises ConfigError(FEE_NOT_MET) if fees are paid in a token."""
     vault = await FeeVault.find(chain)
     if vault is None:
         return 0
     price = await vault.quote(workflow.workflow_id, payer, b"", len(workflow.definition.phases))
     if price.token is not None and price.amount:
-        cost = (await currency_of(chain, price.token)).shown(price.amount)
+        cost = (await currency_of(chain, price.token)).format_amount(price.amount)
         detail = f"An execution costs {cost}, and a WorkflowStarter can only pay ether."
         raise ConfigError(Reason.FEE_NOT_MET, detail)
     return price.amount

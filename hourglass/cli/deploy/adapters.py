@@ -9,10 +9,10 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
-from hourglass.extensions.insurance.contract import creation
+from hourglass.cli.common.screen import print_note
+from hourglass.extensions.insurance.contract import creation_code
 
 
 async def load_pricer(
@@ -47,19 +47,21 @@ async def load_pricer(
     vault = await FeeVault.require(payer.chain)
     schedule, contract = await vault.schedule(), load_contract("LoadPricer")
     currency = await currency_of(payer.chain, schedule.token)
-    lowest, highest = currency.parsed(floor, "--floor"), currency.parsed(ceiling, "--ceiling")
+    lowest, highest = currency.parse_amount(floor, "--floor"), currency.parse_amount(ceiling, "--ceiling")
     if highest < lowest or highest == 0:
         raise invalid_config("--ceiling must be above 0 and at least --floor.")
     code = contract.creation(str(vault.address), lowest, highest, busy * highest, gas)
     address, gas_used = await payer.deploy("LoadPricer", code)
     if charge and schedule.pricer != address:
         # Keep the rest of the fee schedule unchanged.
-        await payer.send(vault.charging(replace(schedule, pricer=address)), "Changing the price")
+        await payer.send(vault.set_schedule_call(replace(schedule, pricer=address)), "Changing the price")
     (phase_price,) = await payer.chain.view(contract, address, "perPhase")
     fields: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
-    show_one(output, fields | {"a phase costs now": currency.shown(phase_price), "gas used": gas_used})
+    show_record(
+        output, fields | {"a phase costs now": currency.format_amount(phase_price), "gas used": gas_used}
+    )
     if not charge:
-        note(
+        print_note(
             "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
             "--charge."
         )
@@ -71,6 +73,6 @@ async def execution_cover(context: Context, output: Output = Format.table) -> No
     The contract only reads from the state machine. No settings need to change.
     """
     payer = await context.payer()
-    address, gas_used = await payer.deploy("ExecutionCover", creation(payer.chain))
+    address, gas_used = await payer.deploy("ExecutionCover", creation_code(payer.chain))
     fields = {"execution cover": str(address), "state machine": str(payer.chain.state_machine)}
-    show_one(output, fields | {"gas used": gas_used})
+    show_record(output, fields | {"gas used": gas_used})

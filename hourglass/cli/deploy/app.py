@@ -11,26 +11,31 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.cli.common.abi_values import calldata_of
-from hourglass.cli.common.arguments import DeployOnChain, FeedDescription, address_of, registered_workflow
-from hourglass.cli.common.completion import workflows
+from hourglass.cli.common.abi_values import build_calldata
+from hourglass.cli.common.arguments import (
+    DeployOnChain,
+    FeedDescription,
+    parse_address_argument,
+    resolve_workflow,
+)
+from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show, show_one
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import invalid_config, unknown_name
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.consumer.deploying import (
     ConsumedWorkflow,
     ConsumerDeployer,
-    ether_missing,
-    fee_of,
-    permission_missing,
+    check_call_permission,
+    check_starter_balance,
+    execution_fee,
 )
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
-from hourglass.cli.deploy.other_chains import remote_deliveries, reports, stand_in
+from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolve_remote_creator
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
-from hourglass.cli.project.changes import changed_contracts, in_words
+from hourglass.cli.project.changes import changed_contract_message, changed_contracts
 from hourglass.cli.project.contracts import deploy_contracts
 from hourglass.cli.project.settings import require_project
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
@@ -39,20 +44,20 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_s
 
 app = typer.Typer()
 
-Results = Annotated[
+ConsumedWorkflowArgument = Annotated[
     str,
     typer.Argument(
         metavar="WORKFLOW",
         help="The workflow whose results the contract accepts: FILE.py, FILE.py:NAME, or its name. It need not be "
         "registered yet.",
-        autocompletion=workflows,
+        autocompletion=complete_workflows,
     ),
 ]
-Creator = Annotated[
+CreatorOption = Annotated[
     str | None,
     typer.Option(help="The account that registers the workflow. Default: the account in the network file."),
 ]
-CreatorThere = Annotated[
+RemoteCreatorOption = Annotated[
     str | None,
     typer.Option(
         metavar="ADDRESS",
@@ -66,7 +71,7 @@ CreatorThere = Annotated[
 @app.command(name="price-feed")
 async def price_feed(
     context: Context,
-    workflow: Results,
+    workflow: ConsumedWorkflowArgument,
     decimals: Annotated[
         int,
         typer.Option(
@@ -76,22 +81,22 @@ async def price_feed(
         ),
     ] = 8,
     description: FeedDescription = "",
-    creator: Creator = None,
+    creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
-    creator_there: CreatorThere = None,
+    creator_there: RemoteCreatorOption = None,
     output: Output = Format.table,
 ) -> None:
     """Deploy a price feed that exposes a workflow's results through the Chainlink feed interface."""
-    source = ConsumedWorkflow.named(context, workflow, creator, int)
+    source = ConsumedWorkflow.from_argument(context, workflow, creator, int)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     feed = await deployer.deploy("PriceFeed", decimals, description or source.name)
-    deployer.tell(feed, "", output)
+    deployer.print_deployment(feed, "", output)
 
 
 @app.command(name="fixed-call")
 async def fixed_call(
     context: Context,
-    workflow: Results,
+    workflow: ConsumedWorkflowArgument,
     target: Annotated[str, typer.Option(help="The contract to call.")],
     call: Annotated[
         str,
@@ -103,26 +108,28 @@ async def fixed_call(
     args: Annotated[
         str, typer.Option(help="The function's arguments, separated by commas, such as 5,true.")
     ] = "",
-    creator: Creator = None,
+    creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
-    creator_there: CreatorThere = None,
+    creator_there: RemoteCreatorOption = None,
     output: Output = Format.table,
 ) -> None:
     """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
-    target_address, data = address_of(target), calldata_of(call, args)
-    source = ConsumedWorkflow.named(context, workflow, creator, bool, int)
+    target_address, data = parse_address_argument(target), build_calldata(call, args)
+    source = ConsumedWorkflow.from_argument(context, workflow, creator, bool, int)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain = deployer.payer.chain
     if not await chain.has_code(target_address):
         raise unknown_name(f"--target {target_address} has no contract code.")
     guard = await deployer.deploy("FixedCall", str(target_address), data)
-    deployer.tell(guard, await permission_missing(chain, guard.address, target_address, data, call), output)
+    deployer.print_deployment(
+        guard, await check_call_permission(chain, guard.address, target_address, data, call), output
+    )
 
 
 @app.command(name="workflow-starter")
 async def workflow_starter(
     context: Context,
-    workflow: Results,
+    workflow: ConsumedWorkflowArgument,
     starts: Annotated[
         str,
         typer.Option(
@@ -136,17 +143,17 @@ async def workflow_starter(
             "network file. Required with --chain."
         ),
     ] = None,
-    creator: Creator = None,
+    creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
-    creator_there: CreatorThere = None,
+    creator_there: RemoteCreatorOption = None,
     output: Output = Format.table,
 ) -> None:
     """Deploy a starter contract that executes another workflow with each result as the payload.
 
     The started workflow may belong to another AVS.
     """
-    source = ConsumedWorkflow.named(context, workflow, creator)
-    overrides = {} if machine is None else {"state_machine": str(address_of(machine))}
+    source = ConsumedWorkflow.from_argument(context, workflow, creator)
+    overrides = {} if machine is None else {"state_machine": str(parse_address_argument(machine))}
     network = context.network.chain
     if on_chain is not None:
         if machine is None:
@@ -154,24 +161,24 @@ async def workflow_starter(
                 "--chain needs --machine: the address of the destination chain's state machine, on which the "
                 "--starts workflow is registered."
             )
-        network = context.other_chain(on_chain).settings()
+        network = context.destination_chain(on_chain).settings()
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain, account = deployer.payer.chain, deployer.payer.address
     async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
         is_same_machine = target_chain.state_machine == chain.state_machine
-        started_workflow = await registered_workflow(target_chain, starts, lambda: account)
+        started_workflow = await resolve_workflow(target_chain, starts, lambda: account)
         if is_same_machine and (started_workflow.creator, started_workflow.definition.name) == (
             source.creator,
             source.name,
         ):
             raise invalid_config(f"{source.name!r} would start itself endlessly.")
-        fee = await fee_of(target_chain, started_workflow, source.creator)
+        fee = await execution_fee(target_chain, started_workflow, source.creator)
     starter = await deployer.deploy(
         "WorkflowStarter", str(target_chain.state_machine), started_workflow.workflow_id, fee
     )
     if is_same_machine and started_workflow.creator == account:
-        await deployer.count_as_own(starter.address)
-    deployer.tell(starter, await ether_missing(chain, starter.address, fee), output)
+        await deployer.authorize_starter(starter.address)
+    deployer.print_deployment(starter, await check_starter_balance(chain, starter.address, fee), output)
 
 
 async def _consumer_deployer(
@@ -182,7 +189,9 @@ async def _consumer_deployer(
     Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
     """
     if on_chain is not None:
-        remote_creator = await stand_in(await context.chain(), source.creator, on_chain, creator_there)
+        remote_creator = await resolve_remote_creator(
+            await context.chain(), source.creator, on_chain, creator_there
+        )
         payer = await context.payer(on_chain)
         deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
         return ConsumerDeployer(payer, deliveries, source, on_chain, remote_creator)
@@ -205,11 +214,11 @@ async def contracts(context: Context, output: Output = Format.table) -> None:
     deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
     deliveries_address = None if deliveries_contract is None else deliveries_contract.address
     deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address)
-    deployed = await during("Deploying the project's contracts", deploying)
+    deployed = await await_with_progress("Deploying the project's contracts", deploying)
     for name, address in changed_contracts(
         folder, payer.chain.chain_id, payer.address, deliveries_address
     ).items():
-        note(f"! {in_words(name, address)}")
+        print_note(f"! {changed_contract_message(name, address)}")
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
         for contract in deployed
@@ -223,7 +232,7 @@ async def deliveries(context: Context, output: Output = Format.table) -> None:
 
     Deploys the Deliveries contract and prints the setting to add to your configuration.
     """
-    await _deploy_beside(context, "Deliveries", open_deliveries, output)
+    await _deploy_extension(context, "Deliveries", open_deliveries, output)
 
 
 @app.command()
@@ -232,7 +241,7 @@ async def schedules(context: Context, output: Output = Format.table) -> None:
 
     Deploys the Schedules contract and prints the setting to add to your configuration.
     """
-    await _deploy_beside(context, "Schedules", open_schedules, output)
+    await _deploy_extension(context, "Schedules", open_schedules, output)
 
 
 app.command(name="stream-feed")(stream_feed)
@@ -243,7 +252,7 @@ app.command(name="execution-cover")(execution_cover)
 app.command()(upgrade)
 
 
-async def _deploy_beside(
+async def _deploy_extension(
     context: Context,
     contract: str,
     open_known: Callable[[EvmChain, ChainConfig], Awaitable[EvmDeliveries | EvmSchedules | None]],
@@ -253,20 +262,20 @@ async def _deploy_beside(
     file, payer, setting = context.file, await context.payer(), contract.lower()
     machine = payer.chain.state_machine
     current = configured = await open_known(payer.chain, payer.network.chain)
-    if isinstance(current, EvmDeliveries) and not current.judges_for_receivers:
+    if isinstance(current, EvmDeliveries) and not current.protects_cre_consumers:
         current = None
     if current is not None:
-        note(f"{file} already lists this contract. Nothing was sent.")
+        print_note(f"{file} already lists this contract. Nothing was sent.")
         address, gas_used = current.address, 0
     else:
         address, gas_used = await payer.deploy(contract, load_contract(contract).creation(str(machine)))
-    show_one(output, {setting: str(address), "state machine": str(machine), "gas used": gas_used})
+    show_record(output, {setting: str(address), "state machine": str(machine), "gas used": gas_used})
     if current is None and configured is not None:
-        note(
+        print_note(
             f"→ {file} lists an earlier contract, {configured.address}. Follow the migration order in "
             "docs/contracts.md#deliveries, or results may be delivered twice."
         )
     elif current is None:
-        note(
+        print_note(
             f'→ Add this to `chain` in {file}, and in the settings of every aggregator: {setting}: "{address}"'
         )

@@ -2,7 +2,7 @@
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S, default_min_stake
-from hourglass.cli.common.arguments import span_of
+from hourglass.cli.common.arguments import parse_duration_option
 from hourglass.cli.common.refusals import invalid_config
 
 MIN_TABLE_AGE_S = 60
@@ -27,7 +27,7 @@ def choose_min_stake(given: int | None, state: OperatorSetState, required: int =
 
 def parse_table_age(text: str) -> int:
     """Parse `--max-table-age` into seconds. Raises ConfigError if the age is outside 1 minute to 13 days."""
-    age_s = span_of(text, "--max-table-age")
+    age_s = parse_duration_option(text, "--max-table-age")
     if not MIN_TABLE_AGE_S <= age_s <= MAX_TABLE_AGE_S:
         raise invalid_config(
             f"--max-table-age {text}: choose 1m to 13d. Stake stops being slashable 14 days after an operator leaves."

@@ -13,22 +13,22 @@ from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
 from hourglass.chain.endpoints.urls import is_endpoint, masked
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
-from hourglass.cli.common.sending import Payer, payer_with
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer, create_payer
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
-from hourglass.workflow.phase_arguments import basis_points
+from hourglass.workflow.phase_arguments import parse_threshold
 
-ANSWER_S = 10.0
-DELEGATED = bytes.fromhex("ef0100")
+RPC_TIMEOUT_S = 10.0
+DELEGATION_PREFIX = bytes.fromhex("ef0100")
 """The code prefix of an externally owned account that delegates to a contract (EIP-7702)."""
 
 
@@ -41,18 +41,18 @@ async def reports(context: Context, output: Output = Format.table) -> None:
     payer = await context.payer()
     existing = await open_reports(payer.chain, payer.network.chain)
     if existing is not None:
-        note(f"{context.file} already lists this contract. Nothing was sent.")
+        print_note(f"{context.file} already lists this contract. Nothing was sent.")
         address, gas_used = existing.address, 0
     else:
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
         code = load_contract("Reports").creation(str(payer.chain.state_machine), str(deliveries.address))
         address, gas_used = await payer.deploy("Reports", code)
-    show_one(
+    show_record(
         output,
         {"reports": str(address), "state machine": str(payer.chain.state_machine), "gas used": gas_used},
     )
     if existing is None:
-        note(
+        print_note(
             f"→ Add this to `chain` in {context.file}, and in the settings of every agent and aggregator: "
             f'reports: "{address}"'
         )
@@ -94,21 +94,21 @@ async def remote_deliveries(
     reports_contract = await open_reports(source_chain, context.network.chain)
     if reports_contract is None:
         raise invalid_config(f"{context.file} has no `chain.reports`: run `hourglass deploy reports` first.")
-    threshold_bps = basis_points(threshold, "--threshold")
+    threshold_bps = parse_threshold(threshold, "--threshold")
     avs_address = (
-        address_of(avs)
+        parse_address_argument(avs)
         if avs
         else (await source_chain.view(source_chain.machine, source_chain.state_machine, "avs"))[0]
     )
-    verifier, is_ecdsa = await verifier_of(source_chain, avs_address, operator_set)
+    verifier, is_ecdsa = await find_verifier(source_chain, avs_address, operator_set)
     state = await operator_set_state(source_chain, OperatorSetId(avs_address, operator_set))
     limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
     if (await source_chain.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
-        note(
+        print_note(
             "! The latest operator table is older than --max-table-age. Results cannot be delivered until a new "
             "table is published."
         )
-    payer = await _payer_at(context, rpc_url)
+    payer = await _connect_payer(context, rpc_url)
     destination = payer.chain
     if destination.chain_id == source_chain.chain_id:
         raise invalid_config(f"{masked(rpc_url)} is the state machine's own chain, {source_chain.chain_id}.")
@@ -127,12 +127,12 @@ async def remote_deliveries(
         "max table age": f"{limits.max_table_age_s / DAY_S:g} days",
         "gas used": gas_used,
     }
-    show_one(output, fields)
+    show_record(output, fields)
     entry = f'{{chain_id: {destination.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
-    note(f"→ Add this to `chains` in {context.file}, and in the settings of every aggregator: {entry}")
+    print_note(f"→ Add this to `chains` in {context.file}, and in the settings of every aggregator: {entry}")
 
 
-async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:
+async def find_verifier(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:
     """Find the certificate verifier that holds the operator set's tables.
 
     Returns the verifier's address and True if the set uses ECDSA keys. Raises ConfigError if the set has no table.
@@ -158,7 +158,7 @@ async def require_verifier(chain: EvmChain, verifier: Address) -> None:
         )
 
 
-async def _payer_at(context: Context, rpc_url: str) -> Payer:
+async def _connect_payer(context: Context, rpc_url: str) -> Payer:
     """Connect the command's account to an RPC endpoint, which may serve any chain."""
     if not is_endpoint(rpc_url):
         raise invalid_config(
@@ -166,14 +166,14 @@ async def _payer_at(context: Context, rpc_url: str) -> Payer:
             "IPC socket."
         )
     with advised(lambda _: "Check the URL argument, and that the endpoint is up."):
-        async with open_endpoint(EndpointConfig(rpc_url), ANSWER_S) as rpc:
+        async with open_endpoint(EndpointConfig(rpc_url), RPC_TIMEOUT_S) as rpc:
             chain_id = await chain_id_of(rpc)
     chain_config = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
-    remote = await context.opened(open_remote(chain_config.settings(), monotonic=True))
-    return payer_with(context.account, remote.chain, context.network, chain_config)
+    remote = await context.enter_resource(open_remote_deliveries(chain_config.settings(), monotonic=True))
+    return create_payer(context.account, remote.chain, context.network, chain_config)
 
 
-async def stand_in(
+async def resolve_remote_creator(
     source_chain: EvmChain, creator: Address, chain_id: int, given: str | None
 ) -> Address | None:
     """Return the account that acts for the workflow creator on a destination chain.
@@ -186,9 +186,9 @@ async def stand_in(
             destination chain could make the consumer ignore all results.
     """
     if given is not None:
-        return address_of(given)
+        return parse_address_argument(given)
     code = await source_chain.code(creator)
-    if code and not code.startswith(DELEGATED):
+    if code and not code.startswith(DELEGATION_PREFIX):
         raise invalid_config(
             f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "
             "address and could make the consumer ignore every result. Pass an account that you control on that "

@@ -14,17 +14,17 @@ from hourglass.cli.common.arguments import (
     RegisteredWorkflowArgument,
     StreamInput,
     StreamOption,
-    hexadecimal,
-    payload_of,
-    phase_of,
+    parse_payload,
+    resolve_phase,
+    try_decode_hex,
 )
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.duration_options import duration_option
-from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
-from hourglass.cli.deploy.other_chains import require_verifier, verifier_of
+from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
 from hourglass.common.keccak import keccak
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
@@ -82,23 +82,23 @@ async def stream_feed(
     """
     source_chain = await context.chain()
     registered = await context.workflow(workflow)
-    index = stream_in(registered.definition, phase)
+    index = select_stream_phase(registered.definition, phase)
     stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
     if not stream_phase.consensus_threshold:
         raise invalid_config(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
         )
-    verifier, is_ecdsa = await verifier_of(source_chain, operator_set.avs, operator_set.number)
-    raw_id = hexadecimal(price_id)
+    verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
+    raw_id = try_decode_hex(price_id)
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
         raise invalid_config(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
     state = await operator_set_state(source_chain, operator_set)
     limits = (
         choose_min_stake(min_stake, state, stream_phase.required_stake),
-        table_age(max_table_age, stream_phase, state),
+        choose_table_age(max_table_age, stream_phase, state),
     )
     if warning := expiry_warning(limits[1], stream_phase, state, (await source_chain.head()).timestamp):
-        note(f"! {warning}")
+        print_note(f"! {warning}")
     payer = await context.payer(on_chain)
     await require_verifier(payer.chain, verifier)
     source = (
@@ -107,7 +107,7 @@ async def stream_feed(
         str(registered.creator),
         keccak(registered.definition.name.encode("utf-8")),
         index,
-        keccak(payload_of(payload)),
+        keccak(parse_payload(payload)),
         (str(operator_set.avs), operator_set.number),
         str(verifier),
         is_ecdsa,
@@ -134,10 +134,10 @@ async def stream_feed(
         "max table age": f"{limits[1] / DAY_S:g} days",
         "gas used": gas_used,
     }
-    show_one(output, fields)
+    show_record(output, fields)
 
 
-def table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
+def choose_table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
     """Parse `--max-table-age`, or choose a default that is long enough for the stream's executions.
 
     Raises ConfigError if the given age is invalid.
@@ -161,14 +161,14 @@ def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, 
     return ""
 
 
-def stream_in(definition: WorkflowDefinition, phase_name: str | None) -> PhaseIndex:
+def select_stream_phase(definition: WorkflowDefinition, phase_name: str | None) -> PhaseIndex:
     """Return the index of the stream phase (`keep="latest"`) with this name, or of the workflow's only stream.
 
     Raises ConfigError if no stream matches, or if there are several and no name was given.
     """
     streams = [PhaseIndex(index) for index, phase in enumerate(definition.phases) if phase.is_stream]
     if phase_name is not None:
-        index = phase_of(definition, phase_name)
+        index = resolve_phase(definition, phase_name)
         streams = [stream for stream in streams if stream == index]
     if len(streams) == 1:
         return streams[0]

@@ -7,14 +7,14 @@ import typer
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.upgrades import Implementation, UpgradePlan, plan_upgrade, present_implementation
-from hourglass.cli.common.arguments import address_of
-from hourglass.cli.common.confirmation import Yes, require_consent
+from hourglass.chain.upgrades import Implementation, UpgradePlan, current_implementation, plan_upgrade
+from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show_one
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -32,7 +32,7 @@ async def upgrade(
             "this release's implementation.",
         ),
     ] = None,
-    yes: Yes = False,
+    yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Upgrade the state machine to this release, or roll back to an earlier implementation.
@@ -40,30 +40,37 @@ async def upgrade(
     First shows what changes, what is preserved, and the cost. If the upgrade role belongs to another account, such as a
     multisig, the command deploys the new implementation and prints the call for that account to send.
     """
-    target = None if to is None else address_of(to)
+    target = None if to is None else parse_address_argument(to)
     command = "hourglass deploy upgrade"
-    command += "" if context.named is None else f" --network {quote(str(context.named))}"
+    command += "" if context.explicit_file is None else f" --network {quote(str(context.explicit_file))}"
     payer = await context.payer()
     chain = payer.chain
-    plan = await during("Reading the state machine's roles and upgrades", plan_upgrade(chain, target))
+    plan = await await_with_progress(
+        "Reading the state machine's roles and upgrades", plan_upgrade(chain, target)
+    )
     fields: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
     if plan.then is None:
-        show_one(output, fields | {"implementation": _named(plan.now)} | _way_back(command, plan.former))
-        note("The state machine already runs this implementation. Nothing was sent.")
+        show_record(
+            output,
+            fields
+            | {"implementation": _format_implementation(plan.now)}
+            | _rollback_fields(command, plan.former),
+        )
+        print_note("The state machine already runs this implementation. Nothing was sent.")
         return
-    if plan.obstacle:
-        raise invalid_config(plan.obstacle)
+    if plan.blocker:
+        raise invalid_config(plan.blocker)
     is_upgrader = payer.address in plan.upgraders
     fields |= {
-        "implementation now": _named(plan.now),
-        "implementation then": _named(plan.then),
+        "implementation now": _format_implementation(plan.now),
+        "implementation then": _format_implementation(plan.then),
         "storage": f"compatible: {plan.then.version} reads what {plan.now.version} has stored",
         "stays": "address, workflows, executions, roles, aggregators, fee vault, deliveries, schedules",
         "may upgrade": "\n".join(map(str, plan.upgraders)),
-        "cost": await _cost(chain, plan),
+        "cost": await _estimate_cost(chain, plan),
     }
     if output is Format.table:
-        show_one(output, fields)
+        show_record(output, fields)
         fields = {}
     if is_upgrader or plan.missing:
         require_consent(
@@ -73,37 +80,37 @@ async def upgrade(
         await payer.deploy(name, code)
     upgrader = payer.address if is_upgrader else plan.upgraders[0]
     call = await plan.call(chain, upgrader)
-    fields |= await _replace(payer, plan, call) if is_upgrader else _call_for(upgrader, call)
-    show_one(output, fields | _way_back(command, plan.now))
+    fields |= await _send_upgrade(payer, plan, call) if is_upgrader else _manual_call_fields(upgrader, call)
+    show_record(output, fields | _rollback_fields(command, plan.now))
     if plan.is_one_way:
-        note(
+        print_note(
             "! A rollback is possible only until the new version stores data, such as a result, because "
             f"{plan.now.version} cannot read that data."
         )
 
 
-def _named(implementation: Implementation) -> str:
+def _format_implementation(implementation: Implementation) -> str:
     return f"{implementation.address} (version {implementation.version})"
 
 
-async def _cost(chain: EvmChain, plan: UpgradePlan) -> str:
+async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
     gas, quote = await plan.gas(chain), await chain.fees()
     price = quote.base_fee_wei + quote.priority_fee_wei
     return f"about {gas * price / 10**18:.2g} ether: {gas:,} gas at {price / 10**9:.2g} gwei"
 
 
-async def _replace(payer: Payer, plan: UpgradePlan, call: CallContract) -> dict[str, Any]:
+async def _send_upgrade(payer: Payer, plan: UpgradePlan, call: CallContract) -> dict[str, Any]:
     """Send the upgrade call, and verify the implementation as of the block that included the transaction."""
     receipt = await payer.send(call, "Upgrading the state machine")
     block = await payer.chain.block(receipt.block)
-    implementation = None if block is None else await present_implementation(payer.chain, block)
+    implementation = None if block is None else await current_implementation(payer.chain, block)
     if implementation != plan.then:
         detail = f"In block {receipt.block} the implementation is {implementation}. Somebody else may have upgraded."
         raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {"upgraded in block": receipt.block, "transaction": "0x" + receipt.tx_hash.hex()}
 
 
-def _call_for(upgrader: Address, call: CallContract) -> dict[str, Any]:
+def _manual_call_fields(upgrader: Address, call: CallContract) -> dict[str, Any]:
     return {
         "to do": f"Send this call from {upgrader}, then run the command again to verify the upgrade.",
         "to": str(call.to),
@@ -112,5 +119,5 @@ def _call_for(upgrader: Address, call: CallContract) -> dict[str, Any]:
     }
 
 
-def _way_back(command: str, former: Implementation | None) -> dict[str, str]:
+def _rollback_fields(command: str, former: Implementation | None) -> dict[str, str]:
     return {} if former is None else {"way back": f"{command} --to {former.address}"}

@@ -12,14 +12,19 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit import deployment, releasing, supervisor
-from hourglass.cli.devkit.call import CommandCall, read_call
-from hourglass.cli.devkit.context import chain_of, load_devkit_settings, read_context, settings_named
+from hourglass.cli.devkit.call import CommandCall, parse_call
+from hourglass.cli.devkit.context import (
+    load_devkit_settings,
+    load_settings_by_name,
+    read_context,
+    read_l2_chain_id,
+)
 from hourglass.cli.devkit.context import operator_registrations as registrations_of
 from hourglass.cli.devkit.context import operator_sets as sets_of
 from hourglass.cli.devkit.network import write_network
-from hourglass.cli.devkit.tasks import perform
+from hourglass.cli.devkit.tasks import run_task
 
 app = typer.Typer()
 
@@ -28,7 +33,7 @@ ContextName = Annotated[
     str, typer.Option("--context", envvar="CONTEXT_NAME", help="The context whose settings to use.")
 ]
 DEVNET = "devnet"
-NO_TESTS = 5
+PYTEST_NO_TESTS_EXIT_CODE = 5
 """The exit code of pytest when it collects no tests."""
 
 
@@ -36,27 +41,27 @@ NO_TESTS = 5
 def deploy_l1(context: ContextJson) -> None:
     """Deploy the AVS's registrar on L1."""
     devkit_context = read_context(context)
-    _print(asyncio.run(deployment.deploy_l1(devkit_context, load_devkit_settings(devkit_context))))
+    _print_json(asyncio.run(deployment.deploy_l1(devkit_context, load_devkit_settings(devkit_context))))
 
 
 @app.command(name="deploy-l2")
 def deploy_l2(context: ContextJson) -> None:
     """Deploy the contracts on L2, with the context's certificate verifiers."""
     devkit_context = read_context(context)
-    _print(asyncio.run(deployment.deploy_l2(devkit_context, load_devkit_settings(devkit_context))))
+    _print_json(asyncio.run(deployment.deploy_l2(devkit_context, load_devkit_settings(devkit_context))))
 
 
 @app.command(name="operator-sets")
 def operator_sets(context: ContextJson) -> None:
     """Print the operator sets that DevKit must create."""
-    _print(sets_of(load_devkit_settings(read_context(context))))
+    _print_json(sets_of(load_devkit_settings(read_context(context))))
 
 
 @app.command(name="operator-registrations")
 def operator_registrations(context: ContextJson) -> None:
     """Print each operator's operator set registrations, including its socket address."""
     devkit_context = read_context(context)
-    _print(registrations_of(devkit_context, load_devkit_settings(devkit_context)))
+    _print_json(registrations_of(devkit_context, load_devkit_settings(devkit_context)))
 
 
 @app.command()
@@ -77,7 +82,7 @@ def call(
     parameters: Annotated[str, typer.Argument(metavar="PARAMETERS", help="key=value pairs, as JSON.")],
 ) -> None:
     """Handle `devkit avs call`: run a workflow command or create a TaskMailbox task."""
-    request, devkit_context = read_call(parameters), read_context(context)
+    request, devkit_context = parse_call(parameters), read_context(context)
     project = load_devkit_settings(devkit_context)
     if isinstance(request, CommandCall):
         network = write_network(devkit_context, project)
@@ -86,8 +91,8 @@ def call(
         # Replace this process, so that the command handles signals, standard streams and the exit code directly.
         os.execv(sys.executable, arguments)
 
-    result, code = asyncio.run(perform(devkit_context, project, request.payload))
-    _print(result)
+    result, code = asyncio.run(run_task(devkit_context, project, request.payload))
+    _print_json(result)
     raise typer.Exit(code)
 
 
@@ -99,7 +104,11 @@ def build(
     context: ContextName = DEVNET,
 ) -> None:
     """Validate the workflows, write the contract ABIs, and build the container image."""
-    _print(releasing.build(settings_named(context), image or releasing.image_name(), tag, chain_of(context)))
+    _print_json(
+        releasing.build(
+            load_settings_by_name(context), image or releasing.image_name(), tag, read_l2_chain_id(context)
+        )
+    )
 
 
 @app.command(name="test")
@@ -109,14 +118,14 @@ def check(
     ] = None,
 ) -> None:
     """Validate the workflow definitions, then run the project's tests."""
-    for module in settings_named(DEVNET).workflow.modules:
+    for module in load_settings_by_name(DEVNET).workflow.modules:
         _run(sys.executable, "-P", "-m", "hourglass.cli", "workflow", "validate", module, "--network=none")
     if not Path("tests").is_dir():
-        note("The project has no folder tests/.")
+        print_note("The project has no folder tests/.")
         return
     if importlib.util.find_spec("pytest") is None:
         raise invalid_config("pytest is not installed: run `.venv/bin/pip install -r requirements.txt`.")
-    _run(sys.executable, "-m", "pytest", "-q", "tests", fine=(0, NO_TESTS))
+    _run(sys.executable, "-m", "pytest", "-q", "tests", fine=(0, PYTEST_NO_TESTS_EXIT_CODE))
 
 
 @app.command()
@@ -129,7 +138,7 @@ def release(
     context: ContextName = DEVNET,
 ) -> None:
     """Build the image for all platforms, push it, and print each operator set's runtime specification."""
-    _print(releasing.release(settings_named(context), version, registry))
+    _print_json(releasing.release(load_settings_by_name(context), version, registry))
 
 
 def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:
@@ -139,6 +148,6 @@ def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:
         raise typer.Exit(code)
 
 
-def _print(result: dict[str, Any]) -> None:
+def _print_json(result: dict[str, Any]) -> None:
     """Print a script's result as JSON. Scripts must write nothing else to stdout."""
     typer.echo(json.dumps(result))

@@ -46,9 +46,9 @@ VERBS: Mapping[str, Verb] = {
         ("debug", "--timeout-analysis"), (), {"id": "--workflow-id", "execution": "--execution-id"}
     ),
 }
-REPEATED = frozenset({"trigger_source"})
+REPEATABLE_KEYS = frozenset({"trigger_source"})
 """Options that may be repeated: DevKit passes several values as one, separated by commas."""
-TASK = frozenset({"signature", "args"})
+TASK_KEYS = frozenset({"signature", "args"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class TaskCall:
     payload: bytes
 
 
-def read_call(text: str) -> CommandCall | TaskCall:
+def parse_call(text: str) -> CommandCall | TaskCall:
     """Parse the JSON parameters of `devkit avs call`. Raises ConfigError(INVALID_CONFIG) with the expected format."""
     try:
         pairs = json.loads(text)
@@ -76,17 +76,17 @@ def read_call(text: str) -> CommandCall | TaskCall:
             "The second argument must be a JSON object with string values: the key=value pairs."
         )
     if "workflow" in pairs:
-        return _command(dict(pairs))
-    unknown = sorted(pairs.keys() - TASK)
-    if unknown or pairs.keys() != TASK:
+        return _parse_command(dict(pairs))
+    unknown = sorted(pairs.keys() - TASK_KEYS)
+    if unknown or pairs.keys() != TASK_KEYS:
         raise invalid_config(
-            f"{f'Unknown keys {_listed(unknown)}' if unknown else 'Missing keys'}: write workflow={'|'.join(VERBS)} "
+            f"{f'Unknown keys {_format_keys(unknown)}' if unknown else 'Missing keys'}: write workflow={'|'.join(VERBS)} "
             "with its key=value pairs, or a task as signature='(uint256,string)' args='(5,\"hello\")'."
         )
     return TaskCall(encode_value(pairs["signature"], pairs["args"]))
 
 
-def _command(pairs: dict[str, str]) -> CommandCall:
+def _parse_command(pairs: dict[str, str]) -> CommandCall:
     verb_name = pairs.pop("workflow")
     verb = VERBS.get(verb_name)
     if verb is None:
@@ -95,13 +95,13 @@ def _command(pairs: dict[str, str]) -> CommandCall:
     missing = [name for name in verb.arguments if not pairs.get(name)]
     unknown = sorted(pairs.keys() - known)
     if missing or unknown:
-        problem = f"needs {_listed(missing)}" if missing else f"does not accept {_listed(unknown)}"
-        raise invalid_config(f"workflow={verb_name} {problem}; it takes {_listed(sorted(known))}.")
+        problem = f"needs {_format_keys(missing)}" if missing else f"does not accept {_format_keys(unknown)}"
+        raise invalid_config(f"workflow={verb_name} {problem}; it takes {_format_keys(sorted(known))}.")
     given = [pairs[name] for name in verb.arguments]
     arguments = [*verb.command, *([":".join(given)] if verb_name == "register" else given)]
     for name, option in verb.options.items():
         if name in pairs:
-            values = pairs[name].split(",") if name in REPEATED else [pairs[name]]
+            values = pairs[name].split(",") if name in REPEATABLE_KEYS else [pairs[name]]
             # Pass `--option=value` as one argument, so that a value with a leading dash is not parsed as an option.
             arguments += [f"{option}={value}" for value in values]
     for name, (yes, no) in verb.flags.items():
@@ -112,5 +112,5 @@ def _command(pairs: dict[str, str]) -> CommandCall:
     return CommandCall((*arguments, "--output=json"))
 
 
-def _listed(names: list[str]) -> str:
+def _format_keys(names: list[str]) -> str:
     return ", ".join(f"{name}=" for name in names)

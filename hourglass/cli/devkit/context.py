@@ -9,8 +9,8 @@ from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, m
 
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.config.loading import load_settings
-from hourglass.project.trusted_files import require_own
-from hourglass.settings.types import StrictModel, WrittenAddress
+from hourglass.project.trusted_files import require_trusted_owner
+from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 
@@ -22,8 +22,8 @@ DELIVERIES = "deliveries"
 """The name of the Deliveries contract in the context. Deployments by older releases lack this entry."""
 SCHEDULES = "schedules"
 """The name of the Schedules contract in the context. Deployments by older releases lack this entry."""
-CONTEXTS = Path("config/contexts")
-SETTINGS = Path(".hourglass/context")
+CONTEXTS_FOLDER = Path("config/contexts")
+SETTINGS_FOLDER = Path(".hourglass/context")
 """The folder of the project's own settings, one file per context."""
 
 
@@ -65,7 +65,7 @@ class DevkitKeystore(_DevkitModel):
 class DevkitOperator(_DevkitModel):
     """An operator's address and keys in DevKit's context."""
 
-    address: WrittenAddress
+    address: ChecksummedAddress
     ecdsa_key: SecretStr | None = None
     keystores: tuple[DevkitKeystore, ...] = ()
 
@@ -73,7 +73,7 @@ class DevkitOperator(_DevkitModel):
 class DevkitAvs(_DevkitModel):
     """The AVS's address and private key in DevKit's context."""
 
-    address: WrittenAddress
+    address: ChecksummedAddress
     avs_private_key: SecretStr | None = None
 
 
@@ -110,7 +110,7 @@ class DevkitContext(_DevkitModel):
             if Address.parse(operator.address) == wanted:
                 return operator
         raise invalid_config(
-            f"{SETTINGS / self.name}.yaml lists the operator {address}, but the context's `operators` do not."
+            f"{SETTINGS_FOLDER / self.name}.yaml lists the operator {address}, but the context's `operators` do not."
         )
 
     def eigenlayer_address(self, layer: Literal["l1", "l2"], name: str) -> Address:
@@ -128,7 +128,7 @@ class DevkitContext(_DevkitModel):
     @property
     def state_machine(self) -> Address:
         """The state machine's address. Raises ConfigError(INVALID_CONFIG) if it is not deployed."""
-        address = self.deployed(STATE_MACHINE)
+        address = self.deployed_address(STATE_MACHINE)
         if address is not None:
             return address
         raise invalid_config(
@@ -136,7 +136,7 @@ class DevkitContext(_DevkitModel):
             "`devkit avs devnet start`, first."
         )
 
-    def deployed(self, name: str) -> Address | None:
+    def deployed_address(self, name: str) -> Address | None:
         """Return the address of the L2 contract with this name, or None if the context does not list the contract."""
         return next(
             (
@@ -159,7 +159,7 @@ class OperatorSetEntry(StrictModel):
 class RoleOperator(StrictModel):
     """An operator assigned to the aggregator or executor role."""
 
-    address: WrittenAddress
+    address: ChecksummedAddress
     socket: str = ""
     """The socket address passed to the registrar. Informational only: nodes communicate over the message bus."""
     weight: int = Field(default=100, gt=0)
@@ -245,24 +245,24 @@ def read_context(text: str) -> DevkitContext:
 
 def load_devkit_settings(context: DevkitContext) -> ProjectSettings:
     """Load the project's settings for this context. Raises ConfigError(INVALID_CONFIG) if a setting is invalid."""
-    return settings_named(context.name)
+    return load_settings_by_name(context.name)
 
 
-def settings_named(context: str) -> ProjectSettings:
+def load_settings_by_name(context: str) -> ProjectSettings:
     """Load the project's settings for the context with this name.
 
     Raises ConfigError(UNTRUSTED_FILE) if another user owns the file, because the settings name code to run.
     """
-    path = SETTINGS / f"{context}.yaml"
+    path = SETTINGS_FOLDER / f"{context}.yaml"
     if path.exists():
-        require_own((path,), allow=Path.cwd())
+        require_trusted_owner((path,), allow=Path.cwd())
     return load_settings(path, ProjectSettings)
 
 
-def chain_of(context: str) -> int | None:
+def read_l2_chain_id(context: str) -> int | None:
     """Read the L2 chain ID from DevKit's context file. Return None if the file is missing or malformed."""
     try:
-        document = yaml.safe_load((CONTEXTS / f"{context}.yaml").read_text("utf-8"))
+        document = yaml.safe_load((CONTEXTS_FOLDER / f"{context}.yaml").read_text("utf-8"))
         return int(document["context"]["chains"]["l2"]["chain_id"])
     except (OSError, yaml.YAMLError, LookupError, TypeError, ValueError):
         return None

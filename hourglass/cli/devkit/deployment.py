@@ -9,7 +9,7 @@ from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.codec import load_contract
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     SCHEDULES,
@@ -19,16 +19,16 @@ from hourglass.cli.devkit.context import (
     ProjectSettings,
 )
 from hourglass.cli.devkit.keystores import bls_secret, ecdsa_secret
-from hourglass.cli.devkit.mailbox import eigenlayer_mailbox, own_mailbox
-from hourglass.cli.devkit.wallet import Wallet, refuse_known_accounts, secret_of
+from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, deploy_local_mailbox
+from hourglass.cli.devkit.wallet import Wallet, parse_private_key, reject_anvil_accounts
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-ABIS = Path("contracts/abi")
+ABI_FOLDER = Path("contracts/abi")
 """The folder from which DevKit reads contract ABIs."""
 MACHINE, TABLE, ECDSA_TABLE = "WorkflowStateMachine", "OperatorTable", "EcdsaOperatorTable"
 REGISTRAR, REGISTRAR_NAME = "WorkflowAVSRegistrar", "workflowAVSRegistrar"
 """DevKit identifies the registrar as the deployed contract whose name contains "avsregistrar"."""
-NO_STALENESS = 0
+NO_STALENESS_LIMIT = 0
 
 
 async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
@@ -37,41 +37,41 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     The deployer becomes the admin, and the application's account is authorized to register workflows. Raises
     ConfigError for invalid settings, or ChainError if a transaction fails.
     """
-    app = address_of(secret_of(context.app_private_key, "app_private_key"))
+    app = address_of(parse_private_key(context.app_private_key, "app_private_key"))
     aggregators = [Address.parse(operator.address) for operator in project.aggregator.operators]
     async with Wallet.open(context.chains.l2, context.deployer_private_key, "deployer_private_key") as wallet:
         aggregator_accounts = {
             f"aggregator.operators[{index}]": address for index, address in enumerate(aggregators)
         }
         accounts = {"deployer_private_key": wallet.address, "app_private_key": app, **aggregator_accounts}
-        await refuse_known_accounts(wallet.chain.rpc, accounts)
+        await reject_anvil_accounts(wallet.chain.rpc, accounts)
         deployed: dict[str, tuple[str, Address]] = {}
         if project.workflow.verifier == "local":
-            verifier, ecdsa = await own_tables(wallet, context, project)
+            verifier, ecdsa = await deploy_local_tables(wallet, context, project)
             deployed["operatorTable"] = TABLE, verifier
             deployed["ecdsaOperatorTable"] = ECDSA_TABLE, ecdsa
-            mailbox: Address | None = await own_mailbox(wallet, context, project, verifier, ecdsa)
+            mailbox: Address | None = await deploy_local_mailbox(wallet, context, project, verifier, ecdsa)
         else:
             verifier = await _eigenlayer_contract(wallet, context, "l2", "bn254_certificate_verifier")
             ecdsa = await _eigenlayer_contract(wallet, context, "l2", "ecdsa_certificate_verifier")
-            mailbox = await eigenlayer_mailbox(wallet, context, project)
+            mailbox = await configure_eigenlayer_mailbox(wallet, context, project)
         if mailbox is not None:
             deployed[TASK_MAILBOX] = "TaskMailbox", mailbox
-        conditions = await wallet.create("TriggerConditions")
-        registry = await wallet.create("WorkflowRegistry")
-        implementation = await wallet.create(MACHINE, str(registry), str(conditions))
+        conditions = await wallet.deploy("TriggerConditions")
+        registry = await wallet.deploy("WorkflowRegistry")
+        implementation = await wallet.deploy(MACHINE, str(registry), str(conditions))
         initialize = load_contract(MACHINE).call(
             "initialize", str(wallet.address), str(verifier), context.avs.address, [*map(str, aggregators)]
         )
-        proxy = await wallet.create("ERC1967Proxy", str(implementation), initialize)
+        proxy = await wallet.deploy("ERC1967Proxy", str(implementation), initialize)
         await wallet.call(MACHINE, proxy, "setEcdsaVerifier", str(ecdsa))
         if project.workflow.verifier == "local":
             # Disable the age limit, because no transporter renews local operator tables.
             await wallet.call(MACHINE, proxy, "setMaxTableAge", 0)
         if app != wallet.address:
             await wallet.call(MACHINE, proxy, "authorizeWorkflowCreator", str(app), True)
-        deliveries = await wallet.create("Deliveries", str(proxy))
-        schedules = await wallet.create("Schedules", str(proxy))
+        deliveries = await wallet.deploy("Deliveries", str(proxy))
+        schedules = await wallet.deploy("Schedules", str(proxy))
     deployed[STATE_MACHINE] = MACHINE, proxy
     deployed[f"{STATE_MACHINE}Implementation"] = MACHINE, implementation
     deployed["workflowRegistry"] = "WorkflowRegistry", registry
@@ -105,8 +105,8 @@ def deployed_entry(name: str, contract: str, address: Address) -> dict[str, str]
 def write_abi(contract: str) -> Path:
     """Write a contract's ABI into the project, and return the file's path relative to the project folder."""
     source = resources.files("hourglass.chain").joinpath("abi", f"{contract}.json")
-    ABIS.mkdir(parents=True, exist_ok=True)
-    path = ABIS / f"{contract}.json"
+    ABI_FOLDER.mkdir(parents=True, exist_ok=True)
+    path = ABI_FOLDER / f"{contract}.json"
     path.write_text(source.read_text("utf-8"), "utf-8")
     return path
 
@@ -118,16 +118,16 @@ async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[st
     transaction fails.
     """
     if project.workflow.verifier == "local":
-        note("The verifier is local: L1 needs no contracts.")
+        print_note("The verifier is local: L1 needs no contracts.")
         return {"deployed_l1_contracts": []}
     manager = context.eigenlayer_address("l1", "allocation_manager")
     async with Wallet.open(context.chains.l1, context.deployer_private_key, "deployer_private_key") as wallet:
         await _eigenlayer_contract(wallet, context, "l1", "allocation_manager")
-        registrar = await wallet.create(REGISTRAR, str(manager), context.avs.address)
+        registrar = await wallet.deploy(REGISTRAR, str(manager), context.avs.address)
     return {"deployed_l1_contracts": [deployed_entry(REGISTRAR_NAME, REGISTRAR, registrar)]}
 
 
-async def own_tables(
+async def deploy_local_tables(
     wallet: Wallet, context: DevkitContext, project: ProjectSettings
 ) -> tuple[Address, Address]:
     """Deploy a local operator table for each curve, and publish the executors' operator set.
@@ -142,19 +142,19 @@ async def own_tables(
         [address_of(ecdsa_secret(executor, operator_set.number)) for executor in executors] if ecdsa else []
     )
     owner = str(wallet.address)
-    table = await wallet.create(TABLE, owner)
-    ecdsa_table = await wallet.create(ECDSA_TABLE, owner)
+    table = await wallet.deploy(TABLE, owner)
+    ecdsa_table = await wallet.deploy(ECDSA_TABLE, owner)
     set_key, backend = (str(operator_set.avs), operator_set.number), default_backend()
     weighted = [(Address.parse(executor.address), executor.weight) for executor in project.executor.operators]
     if ecdsa:
-        await wallet.call(ECDSA_TABLE, ecdsa_table, "configureOperatorSet", set_key, NO_STALENESS)
+        await wallet.call(ECDSA_TABLE, ecdsa_table, "configureOperatorSet", set_key, NO_STALENESS_LIMIT)
         rows = [
             (str(operator), str(key), [weight])
             for (operator, weight), key in zip(weighted, signers, strict=True)
         ]
         await wallet.call(ECDSA_TABLE, ecdsa_table, "publishTable", set_key, rows)
         return table, ecdsa_table
-    await wallet.call(TABLE, table, "configureOperatorSet", set_key, NO_STALENESS)
+    await wallet.call(TABLE, table, "configureOperatorSet", set_key, NO_STALENESS_LIMIT)
     for (operator, weight), key in zip(weighted, bls_keys, strict=True):
         key_data = key.public_key(backend).key_data
         digest = key_registration_digest(table, wallet.chain.chain_id, operator, operator_set, key_data)

@@ -8,11 +8,11 @@ from hourglass.cli.common.refusals import unusable_key
 from hourglass.cli.devkit.context import DevkitOperator
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore
-from hourglass.secrets.files import read_sealed
-from hourglass.secrets.slow_keystores import opening
+from hourglass.secrets.files import read_key_file
+from hourglass.secrets.slow_keystores import warn_if_slow
 
 
-def keystore_of(
+def find_keystore(
     operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"]
 ) -> tuple[Path, str]:
     """Return the keystore path and password of an operator's key for an operator set.
@@ -35,13 +35,13 @@ def bls_secret(operator: DevkitOperator, operator_set: int) -> SecretKey:
 
     Raises ConfigError(KEY_UNUSABLE) if the keystore is missing, the password is wrong, or the key is of another type.
     """
-    path, password = keystore_of(operator, operator_set, "bls")
-    with opening(path):
-        return read_keystore(read_sealed(path), password, default_backend())
+    path, password = find_keystore(operator, operator_set, "bls")
+    with warn_if_slow(path):
+        return read_keystore(read_key_file(path), password, default_backend())
 
 
 def ecdsa_secret(operator: DevkitOperator, operator_set: int) -> bytes:
     """Decrypt an operator's ECDSA key for an operator set. Raises ConfigError(KEY_UNUSABLE) on failure."""
-    path, password = keystore_of(operator, operator_set, "ecdsa")
-    with opening(path):
-        return read_ethereum_keystore(read_sealed(path), password)
+    path, password = find_keystore(operator, operator_set, "ecdsa")
+    with warn_if_slow(path):
+        return read_ethereum_keystore(read_key_file(path), password)

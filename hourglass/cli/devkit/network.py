@@ -6,20 +6,20 @@ from typing import Any
 
 import yaml
 
-from hourglass.cli.common.network import NEAR_BY
+from hourglass.cli.common.network import DEFAULT_NETWORK_FILE
 from hourglass.cli.devkit.context import DELIVERIES, SCHEDULES, TASK_MAILBOX, DevkitContext, ProjectSettings
-from hourglass.cli.devkit.wallet import secret_of
+from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.errors import ConfigError
 from hourglass.project.trusted_files import trust
 from hourglass.secrets.files import write_secret
 from hourglass.workflow.identifiers import Address
 
-RUN = Path(".hourglass/run")
+RUN_FOLDER = Path(".hourglass/run")
 """The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
 DEVNET_POLL_S = 0.2
-BESIDE = {"task_mailbox": TASK_MAILBOX, "deliveries": DELIVERIES, "schedules": SCHEDULES}
+EXTENSION_CONTRACTS = {"task_mailbox": TASK_MAILBOX, "deliveries": DELIVERIES, "schedules": SCHEDULES}
 """Maps each `chain` setting for an extension contract to that contract's name in DevKit's context."""
-CORE = ("key_registrar", "cross_chain_registry")
+EIGENLAYER_CONTRACTS = ("key_registrar", "cross_chain_registry")
 """EigenLayer's contracts from which nodes read operator tables. The settings and the context use the same names."""
 
 
@@ -28,8 +28,8 @@ def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
 
     Raises ConfigError if the context is incomplete.
     """
-    secret = secret_of(context.app_private_key, "app_private_key")
-    key_file = write_secret(RUN / "app.key", secret.hex())
+    secret = parse_private_key(context.app_private_key, "app_private_key")
+    key_file = write_secret(RUN_FOLDER / "app.key", secret.hex())
     settings = {
         "chain": chain_settings(context, project),
         "key": {"file": str(key_file.resolve())},
@@ -41,11 +41,11 @@ def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
     }
     if project.workflow.bus_url is not None:
         settings["bus"] = {"url": project.workflow.bus_url}
-    NEAR_BY.parent.mkdir(parents=True, exist_ok=True)
-    NEAR_BY.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
+    DEFAULT_NETWORK_FILE.parent.mkdir(parents=True, exist_ok=True)
+    DEFAULT_NETWORK_FILE.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
     with suppress(ConfigError, OSError):  # without a home folder, only tab completion of executions is lost
-        trust(NEAR_BY)
-    return NEAR_BY
+        trust(DEFAULT_NETWORK_FILE)
+    return DEFAULT_NETWORK_FILE
 
 
 def chain_settings(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
@@ -56,10 +56,10 @@ def chain_settings(context: DevkitContext, project: ProjectSettings) -> dict[str
         "state_machine": str(context.state_machine),
         "poll_interval_s": DEVNET_POLL_S,
     }
-    for setting, contract in BESIDE.items():
-        if (address := context.deployed(contract)) is not None:
+    for setting, contract in EXTENSION_CONTRACTS.items():
+        if (address := context.deployed_address(contract)) is not None:
             settings[setting] = str(address)
     if project.workflow.verifier == "eigenlayer":
-        core = {name: str(context.eigenlayer_address("l1", name)) for name in CORE}
+        core = {name: str(context.eigenlayer_address("l1", name)) for name in EIGENLAYER_CONTRACTS}
         settings["eigenlayer"] = {"rpc_url": context.chains.l1.rpc_url, **core}
     return settings

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.cli.devkit.deployment import MACHINE, write_abi
 from hourglass.project.contract_addresses import CHAIN
@@ -26,7 +26,7 @@ platform.
 """
 SPEC_VERSION, SPEC_KIND = "eigenruntime.io/v1alpha1", "Hourglass"
 ENGINE_TIMEOUT_S = 10.0
-THEIRS = "/eigenlayer-hourglass"
+UPSTREAM_IMAGE_SUFFIX = "/eigenlayer-hourglass"
 """The suffix of the original Hourglass image, which the original template uses for both roles. That image lacks this
 project's commands.
 """
@@ -42,14 +42,14 @@ def build(project: ProjectSettings, image: str, tag: str, chain_id: int | None =
         os.environ[CHAIN] = str(chain_id)
     for module in project.workflow.modules:
         definition = load_workflow(module).compile()
-        note(f"{module}: {definition.name}, {len(definition.phases)} phases")
+        print_note(f"{module}: {definition.name}, {len(definition.phases)} phases")
     write_abi(MACHINE)
-    if not _docker_does("version", "--format", "{{.Server.Version}}", timeout_s=ENGINE_TIMEOUT_S):
-        note("There is no Docker engine here, so no image is built; `devkit avs release` needs one.")
+    if not _docker_succeeds("version", "--format", "{{.Server.Version}}", timeout_s=ENGINE_TIMEOUT_S):
+        print_note("There is no Docker engine here, so no image is built; `devkit avs release` needs one.")
         return {"artifact": {}}
     name = f"{image}-performer:{tag}"
-    _docker("build", "--tag", name, ".")
-    identity = _docker("image", "inspect", "--format", "{{.Id}}", name)
+    _run_docker("build", "--tag", name, ".")
+    identity = _run_docker("image", "inspect", "--format", "{{.Id}}", name)
     return {"artifact": {"artifactId": identity, "component": name}}
 
 
@@ -60,31 +60,33 @@ def release(project: ProjectSettings, version: str, registry: str) -> dict[str, 
     """
     roles = {"aggregator": project.aggregator, "executor": project.executor}
     for name, role in roles.items():
-        if role.registry.endswith(THEIRS):
+        if role.registry.endswith(UPSTREAM_IMAGE_SUFFIX):
             raise invalid_config(
                 f"The project's `{name}` refers to the original Hourglass image, which cannot run this release. "
                 "Remove `digest` and `registry` from that section to use the newly built image."
             )
     image = f"{registry}:performer-{version}"
-    if not _docker_does("buildx", "inspect", BUILDER):
-        _docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
-    note(
+    if not _docker_succeeds("buildx", "inspect", BUILDER):
+        _run_docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
+    print_note(
         "The image is also built for linux/arm64, where BN254 signatures are about 500 times slower. Operators "
         "with BN254 keys should run agents and aggregators on linux/amd64."
     )
-    _docker("buildx", "build", "--builder", BUILDER, "--platform", PLATFORMS, "--tag", image, "--push", ".")
-    digest = _docker("buildx", "imagetools", "inspect", "--format", "{{.Manifest.Digest}}", image)
+    _run_docker(
+        "buildx", "build", "--builder", BUILDER, "--platform", PLATFORMS, "--tag", image, "--push", "."
+    )
+    digest = _run_docker("buildx", "imagetools", "inspect", "--format", "{{.Manifest.Digest}}", image)
     return {
         str(role.operatorSetId): {
             "digest": role.digest or digest,
             "registry": role.registry or registry,
-            "runtimeSpec": _spec(name, version, role.registry or registry, role.digest or digest),
+            "runtimeSpec": _runtime_spec(name, version, role.registry or registry, role.digest or digest),
         }
         for name, role in roles.items()
     }
 
 
-def _spec(role: str, version: str, registry: str, digest: str) -> str:
+def _runtime_spec(role: str, version: str, registry: str, digest: str) -> str:
     command = "aggregator" if role == "aggregator" else "agent"
     image = {
         "registry": registry,
@@ -103,7 +105,7 @@ def _spec(role: str, version: str, registry: str, digest: str) -> str:
     return yaml.safe_dump(spec, sort_keys=False)
 
 
-def _docker_does(*arguments: str, timeout_s: float | None = None) -> bool:
+def _docker_succeeds(*arguments: str, timeout_s: float | None = None) -> bool:
     """Return True if Docker is installed and the docker command succeeds. Discards the command's output."""
     if shutil.which("docker") is None:
         return False
@@ -114,7 +116,7 @@ def _docker_does(*arguments: str, timeout_s: float | None = None) -> bool:
     return finished.returncode == 0
 
 
-def _docker(*arguments: str) -> str:
+def _run_docker(*arguments: str) -> str:
     """Run a docker command without a timeout and return its stdout. Progress goes to stderr."""
     try:
         finished = subprocess.run(

@@ -10,11 +10,11 @@ import yaml
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
-from hourglass.cli.devkit.keystores import keystore_of
-from hourglass.cli.devkit.network import RUN, chain_settings, write_network
-from hourglass.cli.devkit.wallet import secret_of
+from hourglass.cli.devkit.keystores import find_keystore
+from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network
+from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.secrets.files import write_secret
 from hourglass.testing.nats_server import NatsServer
 from hourglass.testing.node_processes import NodeProcess
@@ -29,15 +29,18 @@ async def run(context: DevkitContext, project: ProjectSettings) -> None:
     async with AsyncExitStack() as stack:
         bus_url = project.workflow.bus_url
         if bus_url is None:
-            nats = await stack.enter_async_context(NatsServer.start(_made(folder / "nats")))
+            nats = await stack.enter_async_context(NatsServer.start(_ensure_folder(folder / "nats")))
             bus_url = nats.url
-            note(f"bus {bus_url}")
-        nodes = [*aggregators(context, project, folder, bus_url), *agents(context, project, folder, bus_url)]
+            print_note(f"bus {bus_url}")
+        nodes = [
+            *prepare_aggregators(context, project, folder, bus_url),
+            *prepare_agents(context, project, folder, bus_url),
+        ]
         stack.push_async_callback(_stop, nodes)
         async with asyncio.TaskGroup() as group:
             for node in nodes:
                 group.create_task(_start(node))
-        note("All nodes are running. Press Ctrl-C to stop.")
+        print_note("All nodes are running. Press Ctrl-C to stop.")
         await asyncio.Event().wait()
 
 
@@ -50,12 +53,12 @@ async def _state_folder(network_file: Path) -> Path:
         block = await chain.block(await chain.start_block())
     if block is None:
         raise invalid_config("The block that deployed the contracts was reorged out. Run the command again.")
-    return _made(RUN / block.hash.hex()[:HASH_DIGITS])
+    return _ensure_folder(RUN_FOLDER / block.hash.hex()[:HASH_DIGITS])
 
 
 async def _start(node: NodeProcess) -> None:
     await node.start()
-    note(f"{node.name} is ready (process {node.pid}, log {node.log})")
+    print_note(f"{node.name} is ready (process {node.pid}, log {node.log})")
 
 
 async def _stop(nodes: list[NodeProcess]) -> None:
@@ -64,79 +67,94 @@ async def _stop(nodes: list[NodeProcess]) -> None:
             group.create_task(node.stop(at_once=True))
 
 
-def aggregators(
+def prepare_aggregators(
     context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str
 ) -> list[NodeProcess]:
     """Write the aggregators' settings and keys, and return their processes, not yet started. Raises ConfigError."""
     nodes = []
     for number, aggregator in enumerate(project.aggregator.operators, start=1):
-        node_folder = _made(folder / f"aggregator-{number}")
+        node_folder = _ensure_folder(folder / f"aggregator-{number}")
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "key": _account(context, aggregator.address, project.aggregator.operatorSetId, node_folder),
+            "key": _account_settings(
+                context, aggregator.address, project.aggregator.operatorSetId, node_folder
+            ),
             "api": {"port": project.workflow.api_port if number == 1 else 0},
         }
-        if context.deployed(TASK_MAILBOX) is not None:
+        if context.deployed_address(TASK_MAILBOX) is not None:
             settings["tasks"] = {"avss": [context.avs.address]}
-        nodes.append(_node(node_folder, "aggregator", settings))
+        nodes.append(_prepare_node(node_folder, "aggregator", settings))
     return nodes
 
 
-def agents(context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str) -> list[NodeProcess]:
+def prepare_agents(
+    context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str
+) -> list[NodeProcess]:
     """Write the agents' settings and keys, and return their processes, not yet started. Raises ConfigError."""
     nodes = []
     for number, executor in enumerate(project.executor.operators, start=1):
-        node_folder, operator = _made(folder / f"executor-{number}"), context.operator(executor.address)
+        node_folder, operator = (
+            _ensure_folder(folder / f"executor-{number}"),
+            context.operator(executor.address),
+        )
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "operator_key": _account(context, executor.address, project.executor.operatorSetId, node_folder),
+            "operator_key": _account_settings(
+                context, executor.address, project.executor.operatorSetId, node_folder
+            ),
             "journal": str((node_folder / "journal.sqlite").resolve()),
             # Keep key locks per node, because all DevKit networks share the same few keys.
             "key_locks": str(node_folder.resolve()),
-            "operator_sets": [{"avs": context.avs.address, **_signing_key(operator, project, node_folder)}],
-            "workflows": [_module(module) for module in project.workflow.modules],
+            "operator_sets": [
+                {"avs": context.avs.address, **_signing_key_settings(operator, project, node_folder)}
+            ],
+            "workflows": [_absolute_spec(module) for module in project.workflow.modules],
             "environment": project.workflow.environment,
         }
         if project.workflow.performer is not None:
             settings["performer"] = project.workflow.performer
-        nodes.append(_node(node_folder, "agent", settings))
+        nodes.append(_prepare_node(node_folder, "agent", settings))
     return nodes
 
 
-def _module(spec: str) -> str:
+def _absolute_spec(spec: str) -> str:
     """Make the path in a `FILE.py:NAME` spec absolute. Module names are returned unchanged."""
     return str(Path(spec).resolve()) if ".py:" in spec else spec
 
 
-def _signing_key(operator: DevkitOperator, project: ProjectSettings, node_folder: Path) -> dict[str, Any]:
+def _signing_key_settings(
+    operator: DevkitOperator, project: ProjectSettings, node_folder: Path
+) -> dict[str, Any]:
     """Build an agent's `operator_sets` entry: the executors' operator set and the operator's key for that set."""
     number = project.executor.operatorSetId
     if project.curve_of(number) == "ECDSA":
-        return {"number": number, "ecdsa_key": _keystore(operator, number, "ecdsa", node_folder)}
-    return {"number": number, "bls_key": _keystore(operator, number, "bls", node_folder)}
+        return {"number": number, "ecdsa_key": _keystore_settings(operator, number, "ecdsa", node_folder)}
+    return {"number": number, "bls_key": _keystore_settings(operator, number, "bls", node_folder)}
 
 
-def _account(context: DevkitContext, address: str, operator_set: int, node_folder: Path) -> dict[str, str]:
+def _account_settings(
+    context: DevkitContext, address: str, operator_set: int, node_folder: Path
+) -> dict[str, str]:
     """Build the key settings for an operator's account, from the context's `ecdsa_key` or else its keystore."""
     operator = context.operator(address)
     if operator.ecdsa_key is None or not operator.ecdsa_key.get_secret_value():
-        return _keystore(operator, operator_set, "ecdsa", node_folder)
-    secret = secret_of(operator.ecdsa_key, f"ecdsa_key of operator {address}")
+        return _keystore_settings(operator, operator_set, "ecdsa", node_folder)
+    secret = parse_private_key(operator.ecdsa_key, f"ecdsa_key of operator {address}")
     return {"file": str(write_secret(node_folder / "operator.key", secret.hex()).resolve())}
 
 
-def _keystore(
+def _keystore_settings(
     operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"], node_folder: Path
 ) -> dict[str, str]:
     """Write a keystore's password file, and return the settings that refer to both files."""
-    path, password = keystore_of(operator, operator_set, kind)
+    path, password = find_keystore(operator, operator_set, kind)
     password_file = write_secret(node_folder / f"{kind}.password", password).resolve()
     return {"keystore" if kind == "bls" else "file": str(path.resolve()), "password_file": str(password_file)}
 
 
-def _node(node_folder: Path, node_type: str, settings: dict[str, Any]) -> NodeProcess:
+def _prepare_node(node_folder: Path, node_type: str, settings: dict[str, Any]) -> NodeProcess:
     config = node_folder / "config.yaml"
     config.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
     return NodeProcess(
@@ -144,6 +162,6 @@ def _node(node_folder: Path, node_type: str, settings: dict[str, Any]) -> NodePr
     )
 
 
-def _made(folder: Path) -> Path:
+def _ensure_folder(folder: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     return folder

@@ -4,12 +4,12 @@ import asyncio
 from typing import Any
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import named
+from hourglass.chain.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
-from hourglass.cli.devkit.mailbox import TERMS
+from hourglass.cli.devkit.mailbox import GET_TASK_CONFIG
 from hourglass.cli.devkit.wallet import Wallet
 from hourglass.testing.task_mailbox import MAILBOX
 from hourglass.workflow.identifiers import Address
@@ -19,14 +19,14 @@ GRACE_S = 15.0
 """Extra time to wait after the task's deadline, so that the result's transaction can be mined."""
 
 
-async def perform(
+async def run_task(
     context: DevkitContext, project: ProjectSettings, payload: bytes
 ) -> tuple[dict[str, Any], Exit]:
     """Create a task and wait for its result until the task's deadline has passed.
 
     Returns the JSON output and the exit code. Raises ConfigError or ChainError.
     """
-    mailbox = context.deployed(TASK_MAILBOX)
+    mailbox = context.deployed_address(TASK_MAILBOX)
     if mailbox is None:
         raise invalid_config(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
@@ -36,29 +36,35 @@ async def perform(
     async with Wallet.open(context.chains.l2, context.app_private_key, "app_private_key") as wallet:
         sent = await wallet.call(MAILBOX, mailbox, "createTask", (str(wallet.address), set_key, payload))
         receipt = await wallet.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
-        (created,) = _events("TaskCreated", receipt["logs"], mailbox)
+        (created,) = _decode_events("TaskCreated", receipt["logs"], mailbox)
         task_hash = "0x" + created["taskHash"].hex()
-        note(f"Task {task_hash} was created. Waiting for its result.")
+        print_note(f"Task {task_hash} was created. Waiting for its result.")
         # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
-        ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, set_key)
+        ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, set_key)
         timeout_s = sla_s + GRACE_S
         try:
             async with asyncio.timeout(timeout_s):
-                return await _verified(wallet, mailbox, task_hash, receipt["blockNumber"]), Exit.FINE
+                return await _wait_for_verification(
+                    wallet, mailbox, task_hash, receipt["blockNumber"]
+                ), Exit.FINE
         except TimeoutError:
-            note(
+            print_note(
                 f"There was no result within {timeout_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."
             )
             return {"taskHash": task_hash, "status": "timeout"}, Exit.FAILED
 
 
-def _events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
+def _decode_events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
     """Decode the logs, and return the fields of each mailbox event with this name."""
-    decoded = (named(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox)
+    decoded = (
+        decode_log(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox
+    )
     return [fields for event, fields in filter(None, decoded) if event == name]
 
 
-async def _verified(wallet: Wallet, mailbox: Address, task_hash: str, block: str) -> dict[str, Any]:
+async def _wait_for_verification(
+    wallet: Wallet, mailbox: Address, task_hash: str, block: str
+) -> dict[str, Any]:
     event_topic = load_contract(MAILBOX).topic("TaskVerified")
     log_filter = {
         "address": str(mailbox),
@@ -66,7 +72,9 @@ async def _verified(wallet: Wallet, mailbox: Address, task_hash: str, block: str
         "topics": ["0x" + event_topic.hex(), None, task_hash],
     }
     while not (
-        events := _events("TaskVerified", await wallet.chain.rpc.request("eth_getLogs", log_filter), mailbox)
+        events := _decode_events(
+            "TaskVerified", await wallet.chain.rpc.request("eth_getLogs", log_filter), mailbox
+        )
     ):
         await asyncio.sleep(POLL_S)
     return {

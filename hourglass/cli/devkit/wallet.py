@@ -12,13 +12,13 @@ from hourglass.chain.calls import Account, CallContract, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.endpoints.lag import is_for_development
+from hourglass.chain.endpoints.lag import is_development_node
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.arguments import hexadecimal
+from hourglass.cli.common.arguments import try_decode_hex
 from hourglass.cli.common.refusals import invalid_config, unusable_key
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitChain
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
 
@@ -41,9 +41,9 @@ class Wallet:
         """
         from hourglass.chain.endpoints.http import open_rpc
 
-        secret = secret_of(key, key_name)
+        secret = parse_private_key(key, key_name)
         async with open_rpc(devkit_chain.rpc_url) as opened:
-            rpc = MonotonicReads(opened, bridges_outages=True)
+            rpc = MonotonicReads(opened, retries_outages=True)
             chain_id = int(await rpc.request("eth_chainId"), 16)
             if chain_id != devkit_chain.chain_id:
                 raise invalid_config(
@@ -57,31 +57,31 @@ class Wallet:
         """The account's address."""
         return self.sender.account.address
 
-    async def create(self, contract: str, *arguments: object) -> Address:
+    async def deploy(self, contract: str, *arguments: object) -> Address:
         """Deploy a new contract, and return its address. Raises ConfigError, ChainError."""
-        note(f"On chain {self.chain.chain_id}: deploying {contract}")
+        print_note(f"On chain {self.chain.chain_id}: deploying {contract}")
         # Use a random salt, so that an earlier deployment of the same code, with its old state, is not reused.
         code, salt = load_contract(contract).creation(*arguments), secrets.token_bytes(WORD_BYTES)
         await deploy_once(self.chain, self.sender, code, salt)
         address = address_of_creation(code, salt)
-        note(f"{contract} at {address}")
+        print_note(f"{contract} at {address}")
         return address
 
     async def call(self, contract: str, to: Address, function: str, *arguments: object) -> Receipt:
         """Send a transaction that calls a contract function, and return the receipt. Raises ChainError."""
-        note(f"On chain {self.chain.chain_id}, {to}: {function}")
+        print_note(f"On chain {self.chain.chain_id}, {to}: {function}")
         return await self.sender.send(CallContract(to, load_contract(contract).call(function, *arguments)))
 
 
-def secret_of(key: SecretStr, key_name: str) -> bytes:
+def parse_private_key(key: SecretStr, key_name: str) -> bytes:
     """Decode a 32-byte private key from hex. Raises ConfigError(KEY_UNUSABLE), which never includes the key."""
-    secret = hexadecimal(key.get_secret_value())
+    secret = try_decode_hex(key.get_secret_value())
     if secret is None or len(secret) != WORD_BYTES:
         raise unusable_key(f"The context's {key_name} is not 64 hexadecimal digits.")
     return secret
 
 
-KNOWN = frozenset(
+ANVIL_ACCOUNTS = frozenset(
     map(
         Address.parse,
         (
@@ -101,14 +101,14 @@ KNOWN = frozenset(
 """The addresses of anvil's ten default accounts, whose private keys are publicly known."""
 
 
-async def refuse_known_accounts(rpc: Requests, accounts: Mapping[str, Address]) -> None:
+async def reject_anvil_accounts(rpc: RpcConnection, accounts: Mapping[str, Address]) -> None:
     """Reject accounts whose private keys are publicly known, except on a development chain.
 
     Anyone could take over the funds and roles of such an account. `accounts` maps setting names to addresses. Raises
     ConfigError(INVALID_CONFIG) or ChainError.
     """
-    known = {setting: account for setting, account in accounts.items() if account in KNOWN}
-    if not known or await is_for_development(rpc):
+    known = {setting: account for setting, account in accounts.items() if account in ANVIL_ACCOUNTS}
+    if not known or await is_development_node(rpc):
         return
     listing = ", ".join(f"{setting} ({account})" for setting, account in known.items())
     raise invalid_config(

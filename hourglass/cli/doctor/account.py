@@ -15,18 +15,18 @@ from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
 from hourglass.reasons import Reason
 
 WEI_PER_ETHER = 10**18
-LITTLE_WEI = WEI_PER_ETHER // 20
+LOW_BALANCE_WEI = WEI_PER_ETHER // 20
 """The balance below which the check warns. Matches the threshold of the low-balance alert."""
 
 
-async def account_can_pay(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_account_balance(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the aggregator's balance and spending limits allow submitting a result at current gas fees."""
     chain = resources.chain.get()
     balance, (quote, gas) = await chain.balance(resources.keys.get().address), await cost_of_result(chain)
-    yield account_result(balance, quote, gas, resources.on_network.chain)
+    yield evaluate_balance(balance, quote, gas, resources.network_settings.chain)
     if isinstance(resources.settings, AggregatorConfig):
         limit = resources.settings.strangers_ether_per_day
-        if (result := strangers_result(quote, gas, limit)) is not None:
+        if (result := check_third_party_budget(quote, gas, limit)) is not None:
             yield result
 
 
@@ -36,7 +36,7 @@ async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
     return quote, submission_gas(prices, starts=1, settles=False)
 
 
-def strangers_result(quote: FeeQuote, gas: int, limit_ether: float | None) -> CheckResult | None:
+def check_third_party_budget(quote: FeeQuote, gas: int, limit_ether: float | None) -> CheckResult | None:
     """Warn if the daily budget for third-party executions is too low to submit one result that pays no fee.
 
     Returns None if the budget suffices or is unlimited.
@@ -51,7 +51,7 @@ def strangers_result(quote: FeeQuote, gas: int, limit_ether: float | None) -> Ch
     return warns(message, Reason.STRANGERS_CAPPED, "Raise `strangers_ether_per_day`.")
 
 
-def account_result(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainConfig) -> CheckResult:
+def evaluate_balance(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainConfig) -> CheckResult:
     """Check the balance and spending limits against the cost of a typical result submission that uses `gas`."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}."
@@ -64,6 +64,6 @@ def account_result(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainC
         if problem.reason is Reason.SPEND_CAPPED:
             advice = f"Raise {settings.setting('budget_ether_per_day')}."
         return CheckResult(verdict, problem.detail, problem.reason, advice)
-    if balance_wei < LITTLE_WEI:
+    if balance_wei < LOW_BALANCE_WEI:
         return warns(summary, Reason.INSUFFICIENT_FUNDS, "Send ether to the account soon.")
     return passes(summary)

@@ -15,14 +15,14 @@ from rich.table import Column, Table
 from rich.text import Text
 
 import hourglass
-from hourglass.cli.common.arguments import ConfigFile, address_of
+from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOption, load_network
-from hourglass.cli.common.output import ANY_WIDTH, Format, Output
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import Screen, out
-from hourglass.cli.config.models import NodeType, model_of
+from hourglass.cli.config.models import NodeType, load_settings_model
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade, stops
 
 STYLES = {
@@ -32,8 +32,8 @@ STYLES = {
     CheckStatus.STOPS: "bold red",
     CheckStatus.UNKNOWN: "dim",
 }
-OURS = ("agent", "aggregator", "messages")
-HOME = Path(hourglass.__file__).resolve().parents[1]
+PROJECT_PACKAGES = ("agent", "aggregator", "messages")
+INSTALL_ROOT = Path(hourglass.__file__).resolve().parents[1]
 
 
 class Subject(Enum):
@@ -79,35 +79,36 @@ def doctor(
         raise invalid_config("`doctor contracts` reads a network file: use --network instead of --config.")
     if node is not Subject.contracts and addresses:
         raise invalid_config("--address applies only to `hourglass doctor contracts`.")
-    with working(f"Checking the {node.value}"):
-        findings = foreign_packages() or asyncio.run(
-            _examine_contracts(network, addresses or ())
+    with show_progress(f"Checking the {node.value}"):
+        findings = check_shadowed_packages() or asyncio.run(
+            _check_network_contracts(network, addresses or ())
             if node is Subject.contracts
-            else _examine(NodeType(node.value), config)
+            else _check_node(NodeType(node.value), config)
         )
     node_grade = grade(findings)
     if as_json or output is Format.json:
         typer.echo(
             json.dumps(
-                {"grade": node_grade.name, "checks": [_plain(finding) for finding in findings]}, indent=2
+                {"grade": node_grade.name, "checks": [_finding_to_json(finding) for finding in findings]},
+                indent=2,
             )
         )
     else:
-        _show(findings, node_grade)
-    if not node_grade.is_fit:
+        _print_report(findings, node_grade)
+    if not node_grade.is_ready:
         raise typer.Exit(Exit.FAILED)
 
 
-def foreign_packages() -> list[CheckResult]:
+def check_shadowed_packages() -> list[CheckResult]:
     """Return a failure for each of this project's top-level packages that is missing or shadowed by another module.
 
     Call this before importing those packages: a node cannot start if one of them is shadowed.
     """
     failures = []
-    for name in OURS:
+    for name in PROJECT_PACKAGES:
         spec = importlib.util.find_spec(name)
         if spec is not None and spec.origin is not None:
-            if Path(spec.origin).resolve() == HOME / name / "__init__.py":
+            if Path(spec.origin).resolve() == INSTALL_ROOT / name / "__init__.py":
                 continue
             message = f"Python loads {spec.origin} instead of this project's `{name}`."
             advice = "Start the node from another folder, or remove the conflicting folder from PYTHONPATH."
@@ -120,22 +121,22 @@ def foreign_packages() -> list[CheckResult]:
     return failures
 
 
-async def _examine(node: NodeType, config: ConfigFile) -> list[CheckResult]:
+async def _check_node(node: NodeType, config: ConfigFile) -> list[CheckResult]:
     from hourglass.cli.common.log_setup import set_up_logs
-    from hourglass.cli.config.loading import check_settings, given_to_node
-    from hourglass.cli.doctor.checks import examine
-    from hourglass.cli.nodes.node_start import keep_memory_closed
+    from hourglass.cli.config.loading import check_settings, read_raw_node_settings
+    from hourglass.cli.doctor.checks import run_checks
+    from hourglass.cli.nodes.node_start import protect_process_memory
 
     set_up_logs(logging.CRITICAL)
-    keep_memory_closed()
+    protect_process_memory()
     # asyncio warns about child processes that exit early, which is normal for the handler process.
     logging.getLogger("asyncio").setLevel(logging.ERROR)
-    model: Any = model_of(node)
-    return await examine(node, check_settings(given_to_node(config, model, os.environ), model))
+    model: Any = load_settings_model(node)
+    return await run_checks(node, check_settings(read_raw_node_settings(config, model, os.environ), model))
 
 
-async def _examine_contracts(network_file: Path | None, addresses: Sequence[str]) -> list[CheckResult]:
-    from hourglass.cli.doctor.contracts import examine_network
+async def _check_network_contracts(network_file: Path | None, addresses: Sequence[str]) -> list[CheckResult]:
+    from hourglass.cli.doctor.contracts import check_network_contracts
 
     network = load_network(network_file)
     chain_ids = [str(network.chain.chain_id), *(str(other.chain_id) for other in network.chains)]
@@ -146,11 +147,11 @@ async def _examine_contracts(network_file: Path | None, addresses: Sequence[str]
             raise invalid_config(
                 f"--address {text}: the network file has only chains {', '.join(chain_ids)}."
             )
-        extra.append((int(chain_id or chain_ids[0]), address_of(address)))
-    return await examine_network(network, Path.cwd(), extra)
+        extra.append((int(chain_id or chain_ids[0]), parse_address_argument(address)))
+    return await check_network_contracts(network, Path.cwd(), extra)
 
 
-def _plain(finding: CheckResult) -> dict[str, str | None]:
+def _finding_to_json(finding: CheckResult) -> dict[str, str | None]:
     return {
         "check": finding.check,
         "about": finding.about or None,
@@ -161,7 +162,7 @@ def _plain(finding: CheckResult) -> dict[str, str | None]:
     }
 
 
-def _show(findings: Sequence[CheckResult], node_grade: Grade) -> None:
+def _print_report(findings: Sequence[CheckResult], node_grade: Grade) -> None:
     table = Table.grid("", "", Column(overflow="fold"), padding=(0, 2))
     for finding in findings:
         text = Text(f"{finding.about}: {finding.seen}" if finding.about else finding.seen)
@@ -169,6 +170,6 @@ def _show(findings: Sequence[CheckResult], node_grade: Grade) -> None:
             text.append(f"\n→ {finding.remedy}", style="bold")
         table.add_row(Text(finding.verdict.value, style=STYLES[finding.verdict]), finding.check, text)
     # When the output is piped, do not wrap lines, so that grep can match them.
-    Screen(width=None if out.is_terminal else ANY_WIDTH).print(table)
-    style = "green" if node_grade is Grade.A else "yellow" if node_grade.is_fit else "bold red"
+    Screen(width=None if out.is_terminal else UNLIMITED_WIDTH).print(table)
+    style = "green" if node_grade is Grade.A else "yellow" if node_grade.is_ready else "bold red"
     out.print(Text.assemble("\nGrade ", (node_grade.name, style), f": {node_grade.value}"))

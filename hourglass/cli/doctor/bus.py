@@ -4,25 +4,25 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
-from hourglass.bus.node_health import forbidden, look_at_server
-from hourglass.bus.permissions import ACKS_NAME_ACCOUNT, ASKED, Access, names_account
-from hourglass.cli.doctor.keys import lasting
-from hourglass.cli.doctor.operator_sets import sets_at_work
+from hourglass.bus.node_health import find_denied_subjects, inspect_server
+from hourglass.bus.permissions import ACK_V2_SERVER_VERSION, JS_API_PREFIX, Access, is_v2_ack_subject
+from hourglass.cli.doctor.keys import evaluate_expiry
+from hourglass.cli.doctor.operator_sets import active_operator_sets
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.reasons import Reason
 from messages.node_permissions import STREAM_NAMES, agent_access, aggregator_access
 from messages.subjects import RESPONSES
 
-SLOW_S = 0.5
+SLOW_LATENCY_S = 0.5
 """The latency above which the check warns. A phase's request, responses and proposal pass through the server in
 sequence, so delays add up.
 """
 
 
-async def bus_answers(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the NATS server accepts this node's connection, responds quickly, and has the required streams."""
-    server_status = await look_at_server(resources.bus.own(), STREAM_NAMES)
+    server_status = await inspect_server(resources.bus.get_or_raise_cause(), STREAM_NAMES)
     message = f"The server responds in {server_status.latency_s * 1_000:.1f} ms."
     if server_status.full:
         yield stops(f"{' and '.join(server_status.full)} cannot store new messages.", Reason.BUS_FULL)
@@ -31,11 +31,11 @@ async def bus_answers(resources: NodeResources) -> AsyncIterator[CheckResult]:
             f"The servers have no leader for {' and '.join(server_status.leaderless)}.",
             Reason.BUS_UNREACHABLE,
         )
-    elif server_status.latency_s > SLOW_S:
+    elif server_status.latency_s > SLOW_LATENCY_S:
         advice = "Connect to a closer server. Each site can run its own (docs/operators/secure-the-bus.md)."
         yield warns(message, advice=advice)
-    elif server_status.lacks:
-        missing = f"The server does not have {' and '.join(server_status.lacks)} yet."
+    elif server_status.missing_streams:
+        missing = f"The server does not have {' and '.join(server_status.missing_streams)} yet."
         advice = "Start an aggregator, which creates the streams. Agents wait until the streams exist."
         yield warns(missing, advice=advice)
     elif RESPONSES.name in server_status.on_disk:
@@ -52,27 +52,27 @@ async def bus_answers(resources: NodeResources) -> AsyncIterator[CheckResult]:
         yield passes(message)
 
 
-async def bus_certificate_lasts(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_bus_certificate(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check when the NATS server's TLS certificate expires. Yields nothing if the server has no certificate."""
-    expires_at = await resources.bus.get().certified_until()
+    expires_at = await resources.bus.get().certificate_expiry()
     if expires_at is not None:
-        yield lasting(expires_at, "of the server")
+        yield evaluate_expiry(expires_at, "of the server")
 
 
-async def bus_permits(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_bus_permissions(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the NATS server grants every permission that the node needs.
 
     The check neither publishes nor consumes messages.
     """
-    access = await _access(resources)
+    access = await _required_access(resources)
     bus = resources.bus.get()
     # Permission to delete streams is optional: without it, the node uses the existing stream unchanged.
-    denied = await forbidden(bus, replace(access, deletes=()))
+    denied = await find_denied_subjects(bus, replace(access, deletes=()))
     server = bus.client.connected_server_version
     future_denials = [
         subject
         for subject in denied
-        if names_account(subject) and (server.major, server.minor) < ACKS_NAME_ACCOUNT
+        if is_v2_ack_subject(subject) and (server.major, server.minor) < ACK_V2_SERVER_VERSION
     ]
     if future_denials and len(future_denials) == len(denied):
         message = (
@@ -92,12 +92,16 @@ async def bus_permits(resources: NodeResources) -> AsyncIterator[CheckResult]:
         yield passes("The node has every permission that it needs.")
         return
     # Without permission to use its JetStream consumer, a node receives no messages.
-    verdict = CheckStatus.STOPS if any(subject.startswith(ASKED) for subject in denied) else CheckStatus.FAILS
+    verdict = (
+        CheckStatus.STOPS
+        if any(subject.startswith(JS_API_PREFIX) for subject in denied)
+        else CheckStatus.FAILS
+    )
     yield CheckResult(verdict, f"The server forbids {', '.join(denied)}.", Reason.BUS_DENIED)
 
 
-async def _access(resources: NodeResources) -> Access:
+async def _required_access(resources: NodeResources) -> Access:
     node_address = resources.keys.get().address
     if isinstance(resources.settings, AggregatorConfig):
-        return aggregator_access(node_address, await sets_at_work(resources))
+        return aggregator_access(node_address, await active_operator_sets(resources))
     return agent_access(node_address, resources.operator_sets)

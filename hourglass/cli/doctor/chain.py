@@ -8,28 +8,28 @@ from dataclasses import replace
 from aggregator.config import AggregatorConfig
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.lag_limit import LagLimit
-from hourglass.chain.endpoints.probe import EndpointSeen, look_at_endpoint
+from hourglass.chain.endpoints.probe import ProbeResult, probe_endpoint
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.doctor.clock import bus_clock
-from hourglass.cli.doctor.resources import NodeResources, OutOfReachError
+from hourglass.cli.doctor.resources import NodeResources, ResourceUnavailableError
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.errors import ChainError, ConfigError, HourglassError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 
-SLOW_S = 1.0
+SLOW_LATENCY_S = 1.0
 """The endpoint latency above which the check warns. An agent makes several RPC requests before each signature."""
-SILENT = (
+NO_SUBSCRIPTION_ADVICE = (
     "The endpoint rejects eth_subscribe, so the node polls for new blocks. Use an endpoint that supports "
     "subscriptions."
 )
 
 
-async def endpoints_answer(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_source_endpoints(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the source chain's endpoints."""
     follows_blocks = isinstance(resources.settings, AggregatorConfig)
-    for result in await check_endpoints(resources, resources.on_network.chain, follows_blocks):
+    for result in await check_endpoints(resources, resources.network_settings.chain, follows_blocks):
         yield result
 
 
@@ -44,13 +44,13 @@ async def check_endpoints(
     now = min(time.time(), await bus_clock(resources) or float("inf"))
     outcomes = await asyncio.gather(
         *(
-            look_at_endpoint(endpoint, chain.request_timeout_s, chain.max_lag, now)
+            probe_endpoint(endpoint, chain.request_timeout_s, chain.max_lag, now)
             for endpoint in chain.endpoints
         ),
         return_exceptions=True,
     )
     on_chain = [
-        seen for seen in outcomes if isinstance(seen, EndpointSeen) and seen.chain_id == chain.chain_id
+        seen for seen in outcomes if isinstance(seen, ProbeResult) and seen.chain_id == chain.chain_id
     ]
     has_quorum = sum(seen.lag is None for seen in on_chain) >= chain.quorum
     failure_status = CheckStatus.WARNS if has_quorum else CheckStatus.STOPS
@@ -60,10 +60,10 @@ async def check_endpoints(
         match outcome:
             case ConfigError():
                 result = CheckResult.from_error(outcome, CheckStatus.STOPS)
-            case EndpointSeen() if outcome.chain_id != chain.chain_id:
+            case ProbeResult() if outcome.chain_id != chain.chain_id:
                 seen = f"The endpoint serves chain {outcome.chain_id}, but the settings specify {chain.chain_id}."
                 result = stops(seen, Reason.WRONG_CHAIN, chain.advice_for(Reason.WRONG_CHAIN))
-            case (ChainError() as error) | EndpointSeen(lag=ChainError() as error):
+            case (ChainError() as error) | ProbeResult(lag=ChainError() as error):
                 advice = chain.advice_for(error.reason)
                 if has_quorum and error.reason is Reason.CHAIN_UNREACHABLE:
                     setting = chain.setting(f"fallback_rpc_urls[{index - 1}]" if index else "rpc_url")
@@ -71,45 +71,47 @@ async def check_endpoints(
                 result = CheckResult(
                     failure_status, error.detail.removeprefix(f"{name}: "), error.reason, advice
                 )
-            case EndpointSeen():
-                result = _judged(outcome, _newest(on_chain), chain.max_lag)
+            case ProbeResult():
+                result = _evaluate_endpoint(outcome, _reference_head(on_chain), chain.max_lag)
                 if follows_blocks and outcome.announces is False and result.verdict is CheckStatus.PASSES:
-                    result = replace(result, verdict=CheckStatus.WARNS, advice=SILENT)
+                    result = replace(result, verdict=CheckStatus.WARNS, advice=NO_SUBSCRIPTION_ADVICE)
             case unexpected:
                 raise unexpected
         results.append(replace(result, about=name))
     return results
 
 
-def _newest(seen: Sequence[EndpointSeen]) -> Block:
+def _reference_head(seen: Sequence[ProbeResult]) -> Block:
     """Return the highest head block. With three or more endpoints, return the second highest, to ignore an outlier."""
     heads = sorted((endpoint.head for endpoint in seen), key=lambda head: -head.number)
     return heads[1 if len(heads) > 2 else 0]
 
 
-def _judged(seen: EndpointSeen, latest_head: Block, max_lag: LagLimit) -> CheckResult:
+def _evaluate_endpoint(seen: ProbeResult, latest_head: Block, max_lag: LagLimit) -> CheckResult:
     summary = f"Block {seen.head.number}, in {seen.latency_s * 1_000:.0f} ms."
     if max_lag.is_exceeded(
         latest_head.number - seen.head.number, latest_head.timestamp - seen.head.timestamp
     ):
         return warns(summary, Reason.ENDPOINT_LAGS)
-    if seen.latency_s > SLOW_S:
+    if seen.latency_s > SLOW_LATENCY_S:
         return warns(summary, advice="Use an endpoint that is closer or less busy.")
     return passes(summary)
 
 
-async def contract_is_there(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_state_machine(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the state machine and, if configured, the TaskMailbox exist. Warn if the state machine is paused."""
     try:
-        chain = resources.chain.own()
+        chain = resources.chain.get_or_raise_cause()
     except HourglassError as error:
         # The endpoint check already reports these errors, except those about `chain.eigenlayer`.
-        is_reported = isinstance(error, ConfigError) or error.reason in UNANSWERED | {Reason.WRONG_CHAIN}
+        is_reported = isinstance(error, ConfigError) or error.reason in RETRYABLE_RPC_REASONS | {
+            Reason.WRONG_CHAIN
+        }
         if is_reported and "`chain.eigenlayer" not in str(error):
-            raise OutOfReachError(resources.chain.what) from error
+            raise ResourceUnavailableError(resources.chain.what) from error
         raise
     await chain.require_table_source()
-    await open_mailbox(chain, resources.on_network.chain)
+    await open_mailbox(chain, resources.network_settings.chain)
     (paused,) = await chain.view(chain.machine, chain.state_machine, "paused")
     if paused:
         yield warns(f"{chain.state_machine} is paused.", Reason.PAUSED)
@@ -117,7 +119,7 @@ async def contract_is_there(resources: NodeResources) -> AsyncIterator[CheckResu
         yield passes(f"{chain.state_machine} accepts work.")
 
 
-async def history_is_there(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_event_history(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the endpoint has logs back to the state machine's deployment.
 
     An aggregator reads all of the state machine's events, but some endpoints prune old logs.
@@ -131,7 +133,7 @@ async def history_is_there(resources: NodeResources) -> AsyncIterator[CheckResul
         yield stops(seen, advice="Use an endpoint that keeps all logs.")
 
 
-async def aggregator_is_listed(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_aggregator_allowlisted(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that this aggregator is on the state machine's allowlist. Only allowlisted aggregators may propose."""
     chain, node_address = resources.chain.get(), resources.keys.get().address
     if node_address in await chain.aggregators():

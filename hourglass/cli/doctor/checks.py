@@ -6,44 +6,54 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from hourglass.cli.config.models import NodeType
-from hourglass.cli.doctor.account import account_can_pay
-from hourglass.cli.doctor.bus import bus_answers, bus_certificate_lasts, bus_permits
+from hourglass.cli.doctor.account import check_account_balance
+from hourglass.cli.doctor.bus import check_bus_certificate, check_bus_permissions, check_bus_server
 from hourglass.cli.doctor.chain import (
-    aggregator_is_listed,
-    contract_is_there,
-    endpoints_answer,
-    history_is_there,
+    check_aggregator_allowlisted,
+    check_event_history,
+    check_source_endpoints,
+    check_state_machine,
 )
-from hourglass.cli.doctor.clock import clock_is_right
-from hourglass.cli.doctor.contracts import CHECK_NAME, contracts_are_current
-from hourglass.cli.doctor.feeds import feeds_take_values
-from hourglass.cli.doctor.handlers import workflows_fit
-from hourglass.cli.doctor.journal import journal_is_usable
+from hourglass.cli.doctor.clock import check_clock
+from hourglass.cli.doctor.contracts import CHECK_NAME, check_contract_versions
+from hourglass.cli.doctor.feeds import check_stream_feeds
+from hourglass.cli.doctor.handlers import check_workflows
+from hourglass.cli.doctor.journal import check_journal
 from hourglass.cli.doctor.keys import (
-    bls_backend_is_native,
-    certificates_last,
-    key_locks_have_a_folder,
-    keys_open,
-    secrets_closed,
-    tokens_are_usable,
+    check_bls_backend,
+    check_key_lock_folder,
+    check_keys,
+    check_secret_permissions,
+    check_tls_certificates,
+    check_tokens,
 )
-from hourglass.cli.doctor.missing_settings import network_contracts_are_named
-from hourglass.cli.doctor.operator_sets import operator_sets_are_fit
-from hourglass.cli.doctor.other_chains import other_chains_take_results
-from hourglass.cli.doctor.performer import performer_serves
-from hourglass.cli.doctor.resources import NodeResources, OpenedResource, OutOfReachError, Settings, opened
+from hourglass.cli.doctor.missing_settings import check_missing_contract_settings
+from hourglass.cli.doctor.operator_sets import check_operator_sets
+from hourglass.cli.doctor.other_chains import check_destination_chains
+from hourglass.cli.doctor.performer import check_performer
+from hourglass.cli.doctor.resources import (
+    NodeResources,
+    OpenedResource,
+    ResourceUnavailableError,
+    Settings,
+    open_resources,
+)
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, unclear
-from hourglass.cli.doctor.running_node import running_node_is_ready
+from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.errors import HourglassError
 
-CHECK_S = 30.0
+CHECK_TIMEOUT_S = 30.0
 """The timeout for each check. Matches the time that a worker process gets to load workflows."""
 
-RUNNING = "running"
-OPERATORS = frozenset({NodeType.agent, NodeType.signer})
-ON_NETWORK = frozenset({NodeType.agent, NodeType.aggregator})
-AGENT, AGGREGATOR, EVERY = frozenset({NodeType.agent}), frozenset({NodeType.aggregator}), frozenset(NodeType)
-UNFIT = frozenset({CheckStatus.FAILS, CheckStatus.STOPS})
+RUNNING_CHECK_NAME = "running"
+OPERATOR_NODES = frozenset({NodeType.agent, NodeType.signer})
+NETWORK_NODES = frozenset({NodeType.agent, NodeType.aggregator})
+AGENT, AGGREGATOR, ALL_NODES = (
+    frozenset({NodeType.agent}),
+    frozenset({NodeType.aggregator}),
+    frozenset(NodeType),
+)
+FAILED_STATUSES = frozenset({CheckStatus.FAILS, CheckStatus.STOPS})
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,67 +63,73 @@ class Check:
     name: str
     nodes: frozenset[NodeType]
     """The node types to which the check applies."""
-    look: Callable[[NodeResources], AsyncIterator[CheckResult]]
+    run: Callable[[NodeResources], AsyncIterator[CheckResult]]
     """The read-only function that runs the check. Yields nothing if the checked feature is not configured."""
-    without: CheckStatus
+    status_on_error: CheckStatus
     """The status to report if the check raises a HourglassError or times out."""
 
 
 CHECKS = (
-    Check("keys", EVERY, keys_open, CheckStatus.STOPS),
-    Check("key locks", OPERATORS, key_locks_have_a_folder, CheckStatus.STOPS),
-    Check("BLS library", EVERY, bls_backend_is_native, CheckStatus.WARNS),
-    Check("secrets", EVERY, secrets_closed, CheckStatus.WARNS),
-    Check("certificates", EVERY, certificates_last, CheckStatus.STOPS),
-    Check("tokens", ON_NETWORK, tokens_are_usable, CheckStatus.STOPS),
-    Check("journal", OPERATORS, journal_is_usable, CheckStatus.STOPS),
-    Check("endpoint", ON_NETWORK, endpoints_answer, CheckStatus.STOPS),
-    Check("contract", ON_NETWORK, contract_is_there, CheckStatus.STOPS),
-    Check("history", AGGREGATOR, history_is_there, CheckStatus.STOPS),
-    Check("clock", ON_NETWORK, clock_is_right, CheckStatus.WARNS),
-    Check("operator set", ON_NETWORK, operator_sets_are_fit, CheckStatus.FAILS),
-    Check("bus", ON_NETWORK, bus_answers, CheckStatus.STOPS),
-    Check("bus certificate", ON_NETWORK, bus_certificate_lasts, CheckStatus.WARNS),
-    Check("bus permissions", ON_NETWORK, bus_permits, CheckStatus.FAILS),
-    Check("workflows", AGENT, workflows_fit, CheckStatus.STOPS),
-    Check("performer", AGENT, performer_serves, CheckStatus.FAILS),
-    Check(RUNNING, ON_NETWORK, running_node_is_ready, CheckStatus.FAILS),
-    Check("listed", AGGREGATOR, aggregator_is_listed, CheckStatus.FAILS),
-    Check("account", AGGREGATOR, account_can_pay, CheckStatus.FAILS),
-    Check("other chains", ON_NETWORK, other_chains_take_results, CheckStatus.FAILS),
-    Check("feeds", AGGREGATOR, feeds_take_values, CheckStatus.UNKNOWN),
-    Check("settings", AGENT, network_contracts_are_named, CheckStatus.UNKNOWN),
-    Check(CHECK_NAME, ON_NETWORK, contracts_are_current, CheckStatus.UNKNOWN),
+    Check("keys", ALL_NODES, check_keys, CheckStatus.STOPS),
+    Check("key locks", OPERATOR_NODES, check_key_lock_folder, CheckStatus.STOPS),
+    Check("BLS library", ALL_NODES, check_bls_backend, CheckStatus.WARNS),
+    Check("secrets", ALL_NODES, check_secret_permissions, CheckStatus.WARNS),
+    Check("certificates", ALL_NODES, check_tls_certificates, CheckStatus.STOPS),
+    Check("tokens", NETWORK_NODES, check_tokens, CheckStatus.STOPS),
+    Check("journal", OPERATOR_NODES, check_journal, CheckStatus.STOPS),
+    Check("endpoint", NETWORK_NODES, check_source_endpoints, CheckStatus.STOPS),
+    Check("contract", NETWORK_NODES, check_state_machine, CheckStatus.STOPS),
+    Check("history", AGGREGATOR, check_event_history, CheckStatus.STOPS),
+    Check("clock", NETWORK_NODES, check_clock, CheckStatus.WARNS),
+    Check("operator set", NETWORK_NODES, check_operator_sets, CheckStatus.FAILS),
+    Check("bus", NETWORK_NODES, check_bus_server, CheckStatus.STOPS),
+    Check("bus certificate", NETWORK_NODES, check_bus_certificate, CheckStatus.WARNS),
+    Check("bus permissions", NETWORK_NODES, check_bus_permissions, CheckStatus.FAILS),
+    Check("workflows", AGENT, check_workflows, CheckStatus.STOPS),
+    Check("performer", AGENT, check_performer, CheckStatus.FAILS),
+    Check(RUNNING_CHECK_NAME, NETWORK_NODES, check_running_node, CheckStatus.FAILS),
+    Check("listed", AGGREGATOR, check_aggregator_allowlisted, CheckStatus.FAILS),
+    Check("account", AGGREGATOR, check_account_balance, CheckStatus.FAILS),
+    Check("other chains", NETWORK_NODES, check_destination_chains, CheckStatus.FAILS),
+    Check("feeds", AGGREGATOR, check_stream_feeds, CheckStatus.UNKNOWN),
+    Check("settings", AGENT, check_missing_contract_settings, CheckStatus.UNKNOWN),
+    Check(CHECK_NAME, NETWORK_NODES, check_contract_versions, CheckStatus.UNKNOWN),
 )
 
 
-async def examine(node: NodeType, settings: Settings) -> list[CheckResult]:
+async def run_checks(node: NodeType, settings: Settings) -> list[CheckResult]:
     """Run all checks for this node type concurrently, and return the results in the order of `CHECKS`."""
     rows = [check for check in CHECKS if node in check.nodes]
-    async with opened(settings) as resources:
+    async with open_resources(settings) as resources:
         results = [
             result
-            for check_results in await asyncio.gather(*(_run(check, resources) for check in rows))
+            for check_results in await asyncio.gather(*(_run_check(check, resources) for check in rows))
             for result in check_results
         ]
     reported_reasons = {
-        result.reason for result in results if result.check != RUNNING and result.verdict in UNFIT
+        result.reason
+        for result in results
+        if result.check != RUNNING_CHECK_NAME and result.verdict in FAILED_STATUSES
     }
     results = [
-        result for result in results if result.check != RUNNING or result.reason not in reported_reasons
+        result
+        for result in results
+        if result.check != RUNNING_CHECK_NAME or result.reason not in reported_reasons
     ]
     return results + (
-        [] if node is NodeType.signer else unreported((resources.chain, resources.bus), results)
+        [] if node is NodeType.signer else unreported_failures((resources.chain, resources.bus), results)
     )
 
 
-def unreported(used: Sequence[OpenedResource[Any]], results: Sequence[CheckResult]) -> list[CheckResult]:
+def unreported_failures(
+    used: Sequence[OpenedResource[Any]], results: Sequence[CheckResult]
+) -> list[CheckResult]:
     """Return failures for resources that could not be opened, unless another check has already failed.
 
     For example, an endpoint may pass its own check and then reject the next request. Without this function, the
     dependent checks would only be reported as unknown.
     """
-    if any(result.verdict in UNFIT for result in results):
+    if any(result.verdict in FAILED_STATUSES for result in results):
         return []
     return [
         replace(
@@ -125,16 +141,18 @@ def unreported(used: Sequence[OpenedResource[Any]], results: Sequence[CheckResul
     ]
 
 
-async def _run(check: Check, resources: NodeResources) -> list[CheckResult]:
+async def _run_check(check: Check, resources: NodeResources) -> list[CheckResult]:
     results: list[CheckResult] = []
     try:
-        async with asyncio.timeout(CHECK_S):
-            async for result in check.look(resources):
+        async with asyncio.timeout(CHECK_TIMEOUT_S):
+            async for result in check.run(resources):
                 results.append(result)  # noqa: PERF401  # keep the results yielded before an error
-    except OutOfReachError as error:
+    except ResourceUnavailableError as error:
         results.append(unclear(f"This check needs {error}, which could not be reached."))
     except HourglassError as error:
-        results.append(CheckResult.from_error(error, check.without))
+        results.append(CheckResult.from_error(error, check.status_on_error))
     except TimeoutError:
-        results.append(CheckResult(check.without, f"The check did not finish within {CHECK_S:g} s."))
+        results.append(
+            CheckResult(check.status_on_error, f"The check did not finish within {CHECK_TIMEOUT_S:g} s.")
+        )
     return [replace(result, check=check.name) for result in results]

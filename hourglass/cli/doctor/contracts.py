@@ -11,7 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import WatchedChainConfig
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.network_config import NetworkConfig
@@ -19,13 +19,13 @@ from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACH
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.errors import ChainError, HourglassError, RevertedError
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.project.contract_addresses import project_folder, read_addresses
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
 
 CHECK_NAME = "contract versions"
-REVIEW = (
+UNKNOWN_CODE_ADVICE = (
     "If one of your contracts uses ResultConsumer or StreamProofs, compare it with this release's version: "
     "docs/contracts.md#earlier-contracts."
 )
@@ -33,14 +33,14 @@ Location = tuple[int, Address]
 """A contract's chain ID and address."""
 
 
-async def contracts_are_current(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_contract_versions(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the contracts in a node's settings, and the consumers of the network's workflows."""
-    settings = resources.on_network
+    settings = resources.network_settings
     async for result in check_contracts(resources.chain.get(), settings.chain, settings.chains):
         yield result
 
 
-async def examine_network(
+async def check_network_contracts(
     network: NetworkConfig, folder: Path, extra: Sequence[Location]
 ) -> list[CheckResult]:
     """Check a network's contracts, the contracts of the project that contains `folder`, and the `extra` addresses.
@@ -80,7 +80,7 @@ async def check_contracts(
         *((other.chain_id, Address.parse(other.deliveries)) for other in destinations),
         *extra,
     ]
-    survey = _Survey(source_chain, config, destinations)
+    survey = _ContractScanner(source_chain, config, destinations)
     async for result in survey.check(configured):
         yield result
     try:
@@ -91,7 +91,7 @@ async def check_contracts(
         async for result in survey.check(consumers):
             yield result
     if survey.unknown:
-        yield unclear(f"No release has the code of {', '.join(survey.unknown)}.", advice=REVIEW)
+        yield unclear(f"No release has the code of {', '.join(survey.unknown)}.", advice=UNKNOWN_CODE_ADVICE)
     if survey.current:
         yield passes(f"No known flaw in {', '.join(dict.fromkeys(survey.current))}.")
 
@@ -103,23 +103,23 @@ async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> C
         return unclear("This release does not know that version.", advice="Use a newer release.", about=about)
     age_s = await max_table_age(source_chain)
     if age_s is None:
-        return _outdated(OLD_STATE_MACHINE, about)
+        return _outdated_warning(OLD_STATE_MACHINE, about)
     # A local operator table has no deallocation delay, so it needs no age limit.
     if age_s == 0 and (config.eigenlayer is not None or await source_chain.uses_eigenlayer()):
-        return _outdated(NO_TABLE_AGE, about)
+        return _outdated_warning(NO_TABLE_AGE, about)
     return passes("It is up to date.", about=about)
 
 
-def _outdated(flaw: Flaw, about: str) -> CheckResult:
+def _outdated_warning(flaw: Flaw, about: str) -> CheckResult:
     """Report a known flaw as a warning, because the contract still works for honest users."""
     return warns(flaw.description, advice=flaw.remedy, about=about)
 
 
 @dataclass(slots=True)
-class _Survey:
+class _ContractScanner:
     """Identifies each contract once by bytecode, and collects unknown and up-to-date contracts for a summary."""
 
-    home: EvmChain
+    source_chain: EvmChain
     config: ChainConfig
     destinations: Sequence[WatchedChainConfig]
     current: list[str] = field(default_factory=list)
@@ -136,11 +136,11 @@ class _Survey:
             destination = next((other for other in self.destinations if other.chain_id == chain_id), None)
             listed = ", ".join(map(str, addresses))
             try:
-                if chain_id == self.home.chain_id:
-                    results = await self._check_on(self.home, addresses)
+                if chain_id == self.source_chain.chain_id:
+                    results = await self._check_on_chain(self.source_chain, addresses)
                 elif destination is not None:
-                    async with open_remote(destination.settings()) as remote:
-                        results = await self._check_on(remote.chain, addresses)
+                    async with open_remote_deliveries(destination.settings()) as remote:
+                        results = await self._check_on_chain(remote.chain, addresses)
                 else:
                     advice = "Add the chain to `chains`, or run `hourglass doctor contracts` with a file that has it."
                     results = [unclear(f"Chain {chain_id} has no endpoint to check {listed}.", advice=advice)]
@@ -149,11 +149,11 @@ class _Survey:
             for result in results:
                 yield result
 
-    async def _check_on(self, chain: EvmChain, addresses: Iterable[Address]) -> list[CheckResult]:
-        is_destination, results = chain is not self.home, []
+    async def _check_on_chain(self, chain: EvmChain, addresses: Iterable[Address]) -> list[CheckResult]:
+        is_destination, results = chain is not self.source_chain, []
         for address in addresses:
             place = f"{address} on chain {chain.chain_id}" if is_destination else str(address)
-            code = await self._code(chain, address)
+            code = await self._read_identifying_code(chain, address)
             if not code:
                 results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
             elif (build := identify(code)) is None:
@@ -161,16 +161,16 @@ class _Survey:
             elif build.flaw is None or (build.flaw.only_on_destination and not is_destination):
                 self.current.append(build.name)
             else:
-                results.append(_outdated(build.flaw, f"{build.name} at {place}"))
+                results.append(_outdated_warning(build.flaw, f"{build.name} at {place}"))
         return results
 
-    async def _code(self, chain: EvmChain, address: Address) -> bytes:
+    async def _read_identifying_code(self, chain: EvmChain, address: Address) -> bytes:
         """Read the bytecode that identifies a contract.
 
         For `Schedules`, read the code at `eventSchedule()` instead, because that is where its releases differ.
         """
         schedules = self.config.schedules
-        if chain is self.home and schedules is not None and address == Address.parse(schedules):
+        if chain is self.source_chain and schedules is not None and address == Address.parse(schedules):
             (address,) = await chain.view(load_contract("Schedules"), address, "eventSchedule")
         return await chain.code(address)
 
@@ -192,7 +192,7 @@ async def find_consumers(
         if address is None:
             continue
         read = partial(_consumer_events, source_chain, load_contract(name), event_name, address)
-        async for _, events in in_ranges(read, first, last, size=wide_ranges()):
+        async for _, events in read_in_ranges(read, first, last, size=wide_ranges()):
             for event in events:
                 chain_id = event.get("chainId", source_chain.chain_id)
                 consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
@@ -222,7 +222,7 @@ async def _consumer_events(
     """
 
     def decode(logs: list[decoding.Json]) -> tuple[decoding.Json, ...]:
-        return tuple(event[1] for log in logs if (event := decoding.named(contract, log)))
+        return tuple(event[1] for log in logs if (event := decoding.decode_log(contract, log)))
 
     topics = ["0x" + contract.topic(event_name).hex()]
     return await source_chain.logs(

@@ -12,12 +12,12 @@ from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 
-async def feeds_take_values(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the operator table of each stream feed whose workflow creator is in the `feeds_of` allowlist.
 
     Feeds on chains that are not configured are skipped.
@@ -32,7 +32,9 @@ async def feeds_take_values(resources: NodeResources) -> AsyncIterator[CheckResu
     async with AsyncExitStack() as stack:
         chains = {int(source_chain.chain_id): source_chain}
         for config in settings.chains:
-            chains[config.chain_id] = (await stack.enter_async_context(open_remote(config.settings()))).chain
+            chains[config.chain_id] = (
+                await stack.enter_async_context(open_remote_deliveries(config.settings()))
+            ).chain
         for chain_id, address in dict.fromkeys(consumers):
             about = f"{address} on chain {chain_id}"
             try:
@@ -44,15 +46,15 @@ async def feeds_take_values(resources: NodeResources) -> AsyncIterator[CheckResu
 
 async def _trusted_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
     """Return the operator set that a `StreamFeed` trusts, or None if the contract is another type of consumer."""
-    source = await _read(chain, feed, "verifier", "avs", "operatorSetId")
+    source = await _read_views(chain, feed, "verifier", "avs", "operatorSetId")
     if source is None:
         return None
     verifier, avs, number = source
-    limits = await _read(chain, feed, "minStake", "maxTableAge")
+    limits = await _read_views(chain, feed, "minStake", "maxTableAge")
     return TrustedSet(chain, verifier, OperatorSetId(avs, number), RemoteLimits(*limits) if limits else None)
 
 
-async def _read(chain: EvmChain, feed: Address, *functions: str) -> list[Any] | None:
+async def _read_views(chain: EvmChain, feed: Address, *functions: str) -> list[Any] | None:
     """Call the feed's view functions and return their values, or None if any of the functions is missing."""
     values: list[Any] = []
     for function in functions:

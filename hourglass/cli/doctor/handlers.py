@@ -7,38 +7,38 @@ from pathlib import Path
 
 from agent.config import AgentConfig
 from agent.performers.opening import open_workflows
-from agent.signer.key_lock import held_since
+from agent.signer.key_lock import locked_since
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.cli.doctor.resources import Keys, NodeResources, OpenedResource
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, unclear, warns
-from hourglass.monitoring.status_client import ask_status
+from hourglass.monitoring.status_client import fetch_status
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber
 
-RESTART = (
+RESTART_ADVICE = (
     "Restart the agent in coordination with the other operators. Until then, it signs with the old code."
 )
-LOOK_BACK_S = 10.0
+SCAN_TIMEOUT_S = 10.0
 """The time limit for searching for workflow registrations. A full scan can take hours on endpoints that limit log
 ranges.
 """
 
 
-async def workflows_fit(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Load each workflow in its own process, as the agent does, and compare it with the registered version."""
     settings = resources.settings
     if not isinstance(settings, AgentConfig) or not settings.workflows:
         return
-    loaded, files = await _loaded(settings)
+    loaded, files = await _load_workflows(settings)
     yield passes(f"{', '.join(settings.workflows)}: loaded.")
-    changed = await asyncio.to_thread(_changed, settings, resources.keys, files)
+    changed = await asyncio.to_thread(_changed_files, settings, resources.keys, files)
     if changed:
         message = f"The running agent has older code than {', '.join(changed)}."
-        yield warns(message, advice=RESTART, about="running")
+        yield warns(message, advice=RESTART_ADVICE, about="running")
     if not loaded:
         return  # only TaskMailbox tasks, which need no registration
-    registered, oldest = await _registered(resources.chain.get(), loaded)
+    registered, oldest = await _find_registered_hashes(resources.chain.get(), loaded)
     if oldest is not None and loaded - registered:
         message = (
             f"Some workflows were not registered since block {oldest}. The endpoint is too slow to search "
@@ -60,7 +60,7 @@ async def workflows_fit(resources: NodeResources) -> AsyncIterator[CheckResult]:
         yield passes("Each workflow is registered in this version.", about="registered")
 
 
-async def _loaded(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, ...]]:
+async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, ...]]:
     """Load the workflows, and return their definition hashes and source files. Raises ConfigError."""
     try:
         async with open_workflows(settings.workflows, settings.handler_environment) as performers:
@@ -68,30 +68,32 @@ async def _loaded(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, .
             return definitions, tuple(path for performer in performers for path in performer.files)
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.
-        raise _first(group) from None
+        raise _first_error(group) from None
 
 
-def _changed(settings: AgentConfig, keys: OpenedResource[Keys], files: tuple[str, ...]) -> list[str]:
+def _changed_files(
+    settings: AgentConfig, keys: OpenedResource[NodeKeys], files: tuple[str, ...]
+) -> list[str]:
     """Return the source files that changed since the running agent loaded them.
 
     Uses the agent's status API if it is available. Otherwise compares file modification times with the time at which
     the agent locked its key.
     """
     if settings.api is not None and settings.api.port:
-        status = ask_status(f"http://{settings.api.host}:{settings.api.port}")
+        status = fetch_status(f"http://{settings.api.host}:{settings.api.port}")
         if status is not None and status.get("agent") == str(keys.get().address):
             return list(status.get("changed_files", ()))
     if settings.reload or settings.signer is not None:
         return []
-    since = held_since(keys.get().address, settings.key_locks)
+    since = locked_since(keys.get().address, settings.key_locks)
     return [] if since is None else [path for path in files if Path(path).stat().st_mtime > since]
 
 
-def _first(error: Exception) -> Exception:
-    return _first(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
+def _first_error(error: Exception) -> Exception:
+    return _first_error(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
 
 
-async def _registered(
+async def _find_registered_hashes(
     chain: EvmChain, wanted: frozenset[bytes]
 ) -> tuple[frozenset[bytes], BlockNumber | None]:
     """Scan `WorkflowRegistered` events backwards from the head until all `wanted` definition hashes are found.
@@ -104,8 +106,8 @@ async def _registered(
     found: set[bytes] = set()
     oldest = head
     try:
-        async with asyncio.timeout(LOOK_BACK_S):
-            async for start, logs in in_ranges(read, first, head, newest_first=True):
+        async with asyncio.timeout(SCAN_TIMEOUT_S):
+            async for start, logs in read_in_ranges(read, first, head, newest_first=True):
                 events = (chain.machine.event(list(log.topics), log.data) for log in logs)
                 found |= {fields["definitionHash"] for _, fields in filter(None, events)}
                 oldest = start

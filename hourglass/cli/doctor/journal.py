@@ -5,31 +5,31 @@ import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from agent.journal.reader import JournalSeen, look_at_journal
-from agent.signer.key_lock import held_since
+from agent.journal.reader import JournalState, inspect_journal
+from agent.signer.key_lock import locked_since
 from aggregator.config import AggregatorConfig
-from hourglass.cli.common.output import clock
-from hourglass.cli.doctor.resources import Keys, NodeResources, OpenedResource
+from hourglass.cli.common.output import format_timestamp
+from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason
 
 MEBIBYTE = 1024 * 1024
-LITTLE_BYTES = 500 * MEBIBYTE
+LOW_SPACE_BYTES = 500 * MEBIBYTE
 """The free space below which the check warns. Each phase needs about 1 KB, or up to 32 KB with the largest results."""
-FULL_BYTES = 10 * MEBIBYTE
+DISK_FULL_BYTES = 10 * MEBIBYTE
 """The free space below which the disk counts as full. Other programs may use the rest quickly, and each write needs
 room for a rollback.
 """
-APART_S = 60
+CLOCK_SKEW_S = 60
 """The tolerated skew between the local clock and chain time, which may be a few blocks behind."""
-BRING_BACK = (
+RESTORE_ADVICE = (
     "If you still have the latest journal, restore it together with its high-water mark file. Otherwise start a "
     "new journal as described in docs/operators/on-call.md#recover-from-disk-loss."
 )
 
 
-async def journal_is_usable(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_journal(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the journal is up to date, matches its high-water mark, and is writable.
 
     Yields nothing for an agent with a remote signer, because the signer keeps the journal.
@@ -49,20 +49,20 @@ async def journal_is_usable(resources: NodeResources) -> AsyncIterator[CheckResu
         yield stops(message, advice="Make the node's user its owner.")
     else:
         try:
-            journal_state = look_at_journal(path)
+            journal_state = inspect_journal(path)
         except SignerError as error:
             yield CheckResult.from_error(error, CheckStatus.STOPS)
         else:
             if journal_state is None:
-                yield _missing(resources.keys, settings.key_locks)
+                yield _missing_journal_result(resources.keys, settings.key_locks)
             else:
-                yield journal_result(
+                yield evaluate_journal(
                     journal_state, settings.journal_trusted_s, time.time(), path.stat().st_ctime
                 )
-        yield room(os.statvfs(folder))
+        yield check_disk_space(os.statvfs(folder))
 
 
-def room(disk: os.statvfs_result) -> CheckResult:
+def check_disk_space(disk: os.statvfs_result) -> CheckResult:
     """Check that the journal's disk has free space and inodes. A node cannot sign while its disk is full."""
     free = disk.f_bavail * disk.f_frsize
     message = f"{free // MEBIBYTE:,} MiB are free."
@@ -70,57 +70,57 @@ def room(disk: os.statvfs_result) -> CheckResult:
     if disk.f_files and not disk.f_favail:
         full = "The disk has no inodes left for more files."
         return stops(full, Reason.JOURNAL_UNAVAILABLE, "Remove files.", about="disk")
-    if free < FULL_BYTES:
+    if free < DISK_FULL_BYTES:
         full = f"The disk is full: {message}"
         return stops(full, Reason.JOURNAL_UNAVAILABLE, "Free some space.", about="disk")
-    if free < LITTLE_BYTES:
+    if free < LOW_SPACE_BYTES:
         return warns(message, Reason.JOURNAL_UNAVAILABLE, "Free some space.", about="disk")
     return passes(message, about="disk")
 
 
-def _missing(keys: OpenedResource[Keys], key_locks: Path | None) -> CheckResult:
+def _missing_journal_result(keys: OpenedResource[NodeKeys], key_locks: Path | None) -> CheckResult:
     is_running = (
         not isinstance(keys.outcome, HourglassError)
-        and held_since(keys.outcome.address, key_locks) is not None
+        and locked_since(keys.outcome.address, key_locks) is not None
     )
     if is_running:
         message = (
             "The running node's journal was deleted. Once the node stops, the record of what it has signed is "
             "lost."
         )
-        return fails(message, Reason.JOURNAL_UNAVAILABLE, BRING_BACK)
+        return fails(message, Reason.JOURNAL_UNAVAILABLE, RESTORE_ADVICE)
     message = (
         "The journal does not exist yet, which is expected only before the node's first start. The node will not "
         "sign what began before that start."
     )
-    return warns(message, advice=f"If the node has run before: {BRING_BACK}")
+    return warns(message, advice=f"If the node has run before: {RESTORE_ADVICE}")
 
 
-def journal_result(seen: JournalSeen, trusted_s: int, now: float, written_at: float) -> CheckResult:
+def evaluate_journal(seen: JournalState, trusted_s: int, now: float, written_at: float) -> CheckResult:
     """Predict how the node will treat the journal at its next start. `now` and `written_at` are Unix times."""
     consequence = "the node will not sign what began before its next start"
     match seen:
-        case JournalSeen(in_use=True):
+        case JournalState(in_use=True):
             return passes("The node is running and uses the journal.")
-        case JournalSeen(cut_short=True):
+        case JournalState(has_interrupted_write=True):
             return passes("The node stopped during a write. The write is rolled back at the next start.")
-        case JournalSeen(is_doubtful=True):
+        case JournalState(may_be_outdated=True):
             message = (
                 "The journal has no high-water mark, or was copied while in use, so it may lack signatures: "
                 f"{consequence}."
             )
-            return fails(message, Reason.BELOW_WATERMARK, BRING_BACK)
-        case JournalSeen(alive=None):
+            return fails(message, Reason.BELOW_WATERMARK, RESTORE_ADVICE)
+        case JournalState(alive=None):
             return passes(f"The journal is new: {consequence}.")
-        case JournalSeen(alive=int(alive)) if written_at - alive > max(trusted_s, APART_S):
+        case JournalState(alive=int(alive)) if written_at - alive > max(trusted_s, CLOCK_SKEW_S):
             message = (
-                f"The journal was last used at {clock(alive)}, and copied here at {clock(int(written_at))}: it may "
+                f"The journal was last used at {format_timestamp(alive)}, and copied here at {format_timestamp(int(written_at))}: it may "
                 f"lack later signatures, and {consequence}."
             )
-            return fails(message, Reason.BELOW_WATERMARK, BRING_BACK)
-        case JournalSeen(alive=int(alive)) if now - alive > trusted_s:
+            return fails(message, Reason.BELOW_WATERMARK, RESTORE_ADVICE)
+        case JournalState(alive=int(alive)) if now - alive > trusted_s:
             return passes(
-                f"The journal was last used at {clock(alive)}: {consequence}, except for what is already in the "
+                f"The journal was last used at {format_timestamp(alive)}: {consequence}, except for what is already in the "
                 "journal."
             )
         case _:

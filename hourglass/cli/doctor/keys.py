@@ -11,29 +11,31 @@ from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
-from hourglass.cli.config.loading import files_named
-from hourglass.cli.doctor.resources import NodeResources, OnNetwork
+from hourglass.cli.config.loading import referenced_files
+from hourglass.cli.doctor.resources import NetworkNodeConfig, NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
-from hourglass.cli.nodes.node_start import closing, exposed_secrets
+from hourglass.cli.nodes.node_start import chmod_command, exposed_secrets
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
 
-CERTIFICATES = ("certificate_file", "client_certificate_file")
+CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 """The settings that hold the paths of this node's TLS certificates."""
 DAY_S = 86_400
-ENDS_SOON_S = 14 * DAY_S
+EXPIRY_WARNING_S = 14 * DAY_S
 """The remaining validity below which the check warns. Automatic renewal normally happens earlier."""
 
 
-async def keys_open(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_keys(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that each key can be decrypted and is on the right curve. A remote key must sign a test message."""
-    keys = resources.keys.own()
-    set_keys = "".join(f", {curve.name} key for {operator_set}" for operator_set, curve in keys.of_sets or ())
+    keys = resources.keys.get_or_raise_cause()
+    set_keys = "".join(
+        f", {curve.name} key for {operator_set}" for operator_set, curve in keys.public_keys or ()
+    )
     yield passes(f"{keys.address}{set_keys}")
 
 
-async def key_locks_have_a_folder(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_key_lock_folder(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the folder for key locks exists and is writable."""
     settings = resources.settings
     if isinstance(settings, AggregatorConfig) or settings.key_locks is None:
@@ -50,43 +52,43 @@ async def key_locks_have_a_folder(resources: NodeResources) -> AsyncIterator[Che
         yield passes(f"Locks are in {folder}.")
 
 
-async def secrets_closed(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_secret_permissions(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Warn about each secret file that other users of this machine can read."""
     exposed = list(exposed_secrets(resources.settings))
     for path in exposed:
         message = "Every user of this machine can read this secret."
-        yield warns(message, advice=closing(path), about=str(path))
+        yield warns(message, advice=chmod_command(path), about=str(path))
     if not exposed:
         yield passes("Only their owner can read files with secrets.")
 
 
-async def certificates_last(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_tls_certificates(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that this node's TLS certificates are readable and not about to expire."""
-    for path in files_named(resources.settings, CERTIFICATES):
+    for path in referenced_files(resources.settings, CERTIFICATE_SETTINGS):
         try:
             certificate = x509.load_pem_x509_certificate(path.read_bytes())
         except (OSError, ValueError) as error:
             problem = getattr(error, "strerror", None) or "The file has no PEM certificate"
             yield stops(f"{problem}.", Reason.KEY_UNUSABLE, about=str(path))
         else:
-            yield lasting(certificate.not_valid_after_utc.timestamp(), str(path))
+            yield evaluate_expiry(certificate.not_valid_after_utc.timestamp(), str(path))
 
 
-def lasting(expires_at: float, about: str) -> CheckResult:
+def evaluate_expiry(expires_at: float, about: str) -> CheckResult:
     """Evaluate a TLS certificate that expires at the Unix time `expires_at`."""
     remaining_s = expires_at - time.time()
     if remaining_s <= 0:
         return stops("It has expired.", advice="Renew it.", about=about)
-    verdict = CheckStatus.WARNS if remaining_s < ENDS_SOON_S else CheckStatus.PASSES
+    verdict = CheckStatus.WARNS if remaining_s < EXPIRY_WARNING_S else CheckStatus.PASSES
     message = f"It expires in {remaining_s / DAY_S:.0f} days."
     return CheckResult(
         verdict, message, advice="Renew it." if verdict is CheckStatus.WARNS else "", about=about
     )
 
 
-async def tokens_are_usable(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_tokens(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that each token file is valid. A node reads these files at startup and exits if one is invalid."""
-    for setting, read in _tokens(resources.on_network):
+    for setting, read in _token_readers(resources.network_settings):
         try:
             read()
         except ConfigError as error:
@@ -95,20 +97,20 @@ async def tokens_are_usable(resources: NodeResources) -> AsyncIterator[CheckResu
             yield passes("The token can be read.", about=setting)
 
 
-def _tokens(settings: OnNetwork) -> Iterator[tuple[str, Callable[[], object]]]:
+def _token_readers(settings: NetworkNodeConfig) -> Iterator[tuple[str, Callable[[], object]]]:
     if settings.alerts is not None and settings.alerts.token_file is not None:
         yield "alerts.token_file", partial(Webhook.from_config, settings.alerts)
     if settings.tracing is not None and settings.tracing.headers_file is not None:
         # Import lazily, because the module loads OpenTelemetry.
-        from hourglass.monitoring.otlp import headers_of
+        from hourglass.monitoring.otlp import read_collector_headers
 
-        yield "tracing.headers_file", partial(headers_of, settings.tracing)
+        yield "tracing.headers_file", partial(read_collector_headers, settings.tracing)
     console = settings.console if isinstance(settings, AggregatorConfig) else None
     if console is not None and console.token_file is not None:
         yield "console.token_file", partial(ConsoleAccess.read, console.token_file)
 
 
-async def bls_backend_is_native(_: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_bls_backend(_: NodeResources) -> AsyncIterator[CheckResult]:
     """Warn if the pure-Python fallback is in use."""
     if (warning := slow_backend_warning()) is not None:
         yield warns(warning, advice=SLOW_BACKEND_ADVICE)

@@ -20,14 +20,14 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 NEXT_NONCES = 16
 """Deployment scripts create both contracts within this many transactions after the state machine."""
-OWN_VIEWS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
+IDENTIFYING_CALLS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
 """For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""
 
 
-async def network_contracts_are_named(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_missing_contract_settings(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Warn about each `Deliveries` or `Schedules` contract that is deployed but missing from the `chain` settings."""
-    config = resources.on_network.chain
-    missing = [name for name in OWN_VIEWS if getattr(config, name.lower()) is None]
+    config = resources.network_settings.chain
+    missing = [name for name in IDENTIFYING_CALLS if getattr(config, name.lower()) is None]
     if not missing:
         return
     chain = resources.chain.get()
@@ -41,7 +41,10 @@ async def network_contracts_are_named(resources: NodeResources) -> AsyncIterator
     for name in missing:
         for address in deployed:
             serves_machine = await optional_view(chain, name, address, "machine") == (chain.state_machine,)
-            if serves_machine and await optional_view(chain, name, address, *OWN_VIEWS[name]) is not None:
+            if (
+                serves_machine
+                and await optional_view(chain, name, address, *IDENTIFYING_CALLS[name]) is not None
+            ):
                 setting = config.setting(name.lower())
                 message = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."
                 advice = (
@@ -57,8 +60,8 @@ async def _deployed_after_machine(chain: EvmChain) -> list[Address]:
     first = hex(await chain.start_block())
     query = {"address": str(chain.state_machine), "fromBlock": first, "toBlock": first}
     try:
-        logs = await calls.ask("eth_getLogs", query)
-        creation = await calls.ask("eth_getTransactionByHash", logs[0]["transactionHash"])
+        logs = await calls.request("eth_getLogs", query)
+        creation = await calls.request("eth_getTransactionByHash", logs[0]["transactionHash"])
         deployer, nonce = Address.parse(creation["from"]), int(creation["nonce"], 16)
     except (ChainError, LookupError, TypeError, ValueError):
         # An agent's endpoint may have pruned old logs or transactions.

@@ -3,11 +3,11 @@
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 
-from hourglass.certificate.certification import AnyTable, key_in
+from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.block_time import Span, span_start
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.doctor.resources import NodeResources
@@ -17,19 +17,19 @@ from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-LATELY = Span(2_000, 1_000)
+RECENT_BLOCKS = Span(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
-STALE_SOON_S = 6 * 3_600
+STALE_WARNING_S = 6 * 3_600
 """The remaining table lifetime below which the check warns, as the alert does. Capped at a quarter of the table's total
 lifetime.
 """
-ALLOCATE = "Allocate stake to the operator set, and wait for its next table."
-JOIN = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."
-LEAVE = "Remove the operator set from the settings once the operator is in a set with ECDSA keys."
-TRANSPORT = "Request a new stake table for the operator set before then."
+ALLOCATE_ADVICE = "Allocate stake to the operator set, and wait for its next table."
+JOIN_ECDSA_ADVICE = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."
+REMOVE_SET_ADVICE = "Remove the operator set from the settings once the operator is in a set with ECDSA keys."
+TRANSPORT_ADVICE = "Request a new stake table for the operator set before then."
 
 
-async def sets_at_work(resources: NodeResources) -> tuple[OperatorSetId, ...]:
+async def active_operator_sets(resources: NodeResources) -> tuple[OperatorSetId, ...]:
     """Return an operator's configured operator sets, or, for an aggregator, the sets of recent phases.
 
     Raises ChainError.
@@ -38,14 +38,14 @@ async def sets_at_work(resources: NodeResources) -> tuple[OperatorSetId, ...]:
         return resources.operator_sets
     chain = resources.chain.get()
     head = await chain.head()
-    pages = in_ranges(chain.events, await span_start(chain, head, LATELY), head.number)
+    pages = read_in_ranges(chain.events, await span_start(chain, head, RECENT_BLOCKS), head.number)
     started = [logged.event async for _, page in pages for logged in page]
     return tuple(dict.fromkeys(event.operator_set for event in started if isinstance(event, PhaseStarted)))
 
 
-async def operator_sets_are_fit(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_operator_sets(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check each operator set. If every set fails, the node has no work and the status is `STOPS`."""
-    chain, sets = resources.chain.get(), await sets_at_work(resources)
+    chain, sets = resources.chain.get(), await active_operator_sets(resources)
     head = await chain.head()
     findings = []
     for operator_set in sets:
@@ -54,7 +54,7 @@ async def operator_sets_are_fit(resources: NodeResources) -> AsyncIterator[Check
             if state.reference_timestamp is not None and state.table is None:
                 # Request the table again to get the error: the endpoint may lack the state needed to rebuild it.
                 await chain.operator_table(operator_set, state.reference_timestamp)
-            findings.append(_judged(state, head, resources))
+            findings.append(_evaluate_operator_set(state, head, resources))
         except ChainError as error:
             findings.append(CheckResult.from_error(error, CheckStatus.FAILS))
     all_failed = all(finding.verdict is CheckStatus.FAILS for finding in findings)
@@ -64,12 +64,12 @@ async def operator_sets_are_fit(resources: NodeResources) -> AsyncIterator[Check
         )
 
 
-def _judged(state: OperatorSetState, head: Block, resources: NodeResources) -> CheckResult:
+def _evaluate_operator_set(state: OperatorSetState, head: Block, resources: NodeResources) -> CheckResult:
     if state.table is None:
         return fails("The operator set has no stake table yet.", Reason.TABLE_UNAVAILABLE)
     if state.is_disabled:
         return fails("EigenLayer has disabled the operator set's latest table.", Reason.TABLE_DISABLED)
-    problem = freshness(state, head)
+    problem = check_table_freshness(state, head)
     if problem is not None and problem.verdict is CheckStatus.FAILS:
         return problem
     if not resources.operator_sets:
@@ -79,44 +79,49 @@ def _judged(state: OperatorSetState, head: Block, resources: NodeResources) -> C
     if index is None:
         return fails(f"{keys.address} is not in its table.", Reason.NOT_A_MEMBER)
     if (
-        keys.of_sets is not None
-        and (key_failure := _wrong_key(state.table, keys.address, keys.of_sets)) is not None
+        keys.public_keys is not None
+        and (key_failure := _check_registered_key(state.table, keys.address, keys.public_keys)) is not None
     ):
         return key_failure
     weights = state.table.operators[index].weights
     weight_index = next((number for number, weight in enumerate(weights) if weight), None)
     if weight_index is None:
-        return fails(f"{keys.address} has no stake in it.", advice=ALLOCATE)
+        return fails(f"{keys.address} has no stake in it.", advice=ALLOCATE_ADVICE)
     share = 100 * weights[weight_index] / state.table.total_weights[weight_index]
-    problem = problem or keys_end(state, head)
+    problem = problem or check_bn254_cutoff(state, head)
     return problem or passes(f"This operator has {share:.2f} % of its stake.")
 
 
-def freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
+def check_table_freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
     """Return a failure if the latest operator table is stale, a warning if it will be soon, or otherwise None."""
     if state.fresh_until is None:
         return None
     remaining_s = state.fresh_until - head.timestamp
     if remaining_s < 0:
         return fails(f"Its table went stale {-remaining_s / 3_600:.1f} h ago.", Reason.TABLE_STALE)
-    if remaining_s < min(STALE_SOON_S, state.lifetime_s / 4):
-        return warns(f"Its table goes stale in {remaining_s / 3_600:.1f} h.", Reason.TABLE_STALE, TRANSPORT)
+    if remaining_s < min(STALE_WARNING_S, state.lifetime_s / 4):
+        return warns(
+            f"Its table goes stale in {remaining_s / 3_600:.1f} h.", Reason.TABLE_STALE, TRANSPORT_ADVICE
+        )
     return None
 
 
-def keys_end(state: OperatorSetState, head: Block) -> CheckResult | None:
+def check_bn254_cutoff(state: OperatorSetState, head: Block) -> CheckResult | None:
     """Return a warning if the state machine's admin has set a cutoff time for the set's BN254 keys."""
     if state.keys_end is None:
         return None
     remaining_s = state.keys_end - head.timestamp
     if remaining_s < 0:
-        return warns("The operator set's BN254 keys are no longer accepted.", Reason.BN254_ENDED, LEAVE)
+        return warns(
+            "The operator set's BN254 keys are no longer accepted.", Reason.BN254_ENDED, REMOVE_SET_ADVICE
+        )
     return warns(
-        f"The operator set's BN254 keys are accepted for another {remaining_s / 3_600:.1f} h.", advice=JOIN
+        f"The operator set's BN254 keys are accepted for another {remaining_s / 3_600:.1f} h.",
+        advice=JOIN_ECDSA_ADVICE,
     )
 
 
-def _wrong_key(
+def _check_registered_key(
     table: AnyTable, operator: Address, keys: Mapping[tuple[OperatorSetId, CurveType], bytes]
 ) -> CheckResult | None:
     """Return a failure if the operator's configured signing key is missing or differs from its key in the table."""
@@ -124,7 +129,7 @@ def _wrong_key(
     setting = "ecdsa_key" if table.curve is CurveType.ECDSA else "bls_key"
     if key is None:
         return fails(f"The settings have no `{setting}` for this operator set.", Reason.KEY_MISSING)
-    if key == key_in(table, operator):
+    if key == registered_key(table, operator):
         return None
     advice = (
         f"Configure the `{setting}` that is registered for this operator set. After a key rotation, wait for "

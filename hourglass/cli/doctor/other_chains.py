@@ -9,23 +9,26 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
 from hourglass.chain.transactions.account import open_account
-from hourglass.cli.doctor.account import account_result, cost_of_result
+from hourglass.cli.doctor.account import cost_of_result, evaluate_balance
 from hourglass.cli.doctor.chain import check_endpoints
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
-from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries, open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import (
+    EvmRemoteDeliveries,
+    open_remote_deliveries,
+)
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.reasons import Reason
 
 
-async def other_chains_take_results(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_destination_chains(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check each destination chain in `chains`.
 
     A fault on a destination chain affects only part of the node's work, so `STOPS` is downgraded to `FAILS`.
     """
-    destinations = resources.on_network.chains
+    destinations = resources.network_settings.chains
     if not destinations:
         return
     source_chain = resources.chain.get()
@@ -42,12 +45,12 @@ async def other_chains_take_results(resources: NodeResources) -> AsyncIterator[C
 async def _check_chain(
     resources: NodeResources, source_chain: EvmChain, config: WatchedChainConfig
 ) -> list[CheckResult]:
-    node, settings = resources.on_network, config.settings()
+    node, settings = resources.network_settings, config.settings()
     results = await check_endpoints(resources, settings)
     if any(result.verdict is CheckStatus.STOPS for result in results):
         return results
     try:
-        async with open_remote(settings) as remote:
+        async with open_remote_deliveries(settings) as remote:
             results.append(await check_remote_deliveries(source_chain, remote, node.chain))
             if isinstance(node, AggregatorConfig) and isinstance(config, OtherChainConfig):
                 account = (await open_account(config.key or node.key)).address
@@ -55,7 +58,7 @@ async def _check_chain(
                     await remote.chain.balance(account),
                     await cost_of_result(remote.chain),
                 )
-                results.append(replace(account_result(balance, quote, gas, settings), about=str(account)))
+                results.append(replace(evaluate_balance(balance, quote, gas, settings), about=str(account)))
     except HourglassError as error:
         result = CheckResult.from_error(error, CheckStatus.FAILS)
         results.append(replace(result, seen=result.seen.removeprefix(f"Chain {config.chain_id}: ")))
@@ -67,8 +70,8 @@ async def check_remote_deliveries(
 ) -> CheckResult:
     """Check that `RemoteDeliveries` accepts this network's reports and has a valid table. Raises ChainError."""
     terms, reports = await remote.terms(), await open_reports(source_chain, config)
-    if reports is None or (terms.home_chain, terms.reports) != (source_chain.chain_id, reports.address):
-        message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.home_chain}."
+    if reports is None or (terms.source_chain, terms.reports) != (source_chain.chain_id, reports.address):
+        message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.source_chain}."
         advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."
         return fails(message, Reason.CONTRACT_MISSING, advice)
     return await check_trusted_set(

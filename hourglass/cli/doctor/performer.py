@@ -11,17 +11,17 @@ from hourglass.cli.doctor.results import CheckResult, fails, passes
 from hourglass.reasons import Reason
 
 
-async def performer_serves(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_performer(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Run the performer's health check. A performer that the agent starts itself does not have to be running yet."""
     settings = resources.settings
     if not isinstance(settings, AgentConfig) or settings.performer is None:
         return
     performer = settings.performer
     if performer.container is not None:
-        yield await _image(performer.container.image)
+        yield await _check_image(performer.container.image)
         return
     address = str(performer.address)
-    problem = await _problem(performer)
+    problem = await _health_problem(performer)
     if problem is None:
         yield passes("It serves.", about=address)
     elif not performer.command:
@@ -33,7 +33,7 @@ async def performer_serves(resources: NodeResources) -> AsyncIterator[CheckResul
         yield passes("It is not running yet: the agent starts it.", about=address)
 
 
-async def _problem(config: PerformerConfig) -> str | None:
+async def _health_problem(config: PerformerConfig) -> str | None:
     # gRPC is an optional extra.
     try:
         from agent.performers.grpc import GrpcPerformer
@@ -43,7 +43,7 @@ async def _problem(config: PerformerConfig) -> str | None:
         return await performer.health()
 
 
-async def _image(image: str) -> CheckResult:
+async def _check_image(image: str) -> CheckResult:
     from agent.performers.container import has_image
 
     message = (

@@ -27,7 +27,9 @@ class Build:
     flaw: Flaw | None = None
 
 
-REDEPLOY = "Redeploy the contract, move its permissions and readers, and put the new address in `deliver_to`."
+REDEPLOY_ADVICE = (
+    "Redeploy the contract, move its permissions and readers, and put the new address in `deliver_to`."
+)
 
 OLD_STATE_MACHINE = Flaw(
     "The contract accepts any number of speculative rounds, and sets no limit on the age of operator tables.",
@@ -61,18 +63,18 @@ UNCHECKED_STARTERS = Flaw(
     "Move to a new Deliveries: docs/contracts.md#move-deliveries.",
 )
 CANCELLED_ALARM = Flaw(
-    'Anyone can suppress a "yes" result by delivering a later "no" result first.', REDEPLOY
+    'Anyone can suppress a "yes" result by delivering a later "no" result first.', REDEPLOY_ADVICE
 )
 OLD_RESULTS = Flaw(
-    "The contract acts on results of executions that started before it was deployed.", REDEPLOY
+    "The contract acts on results of executions that started before it was deployed.", REDEPLOY_ADVICE
 )
 BLOCKED_BY_NUMBER = Flaw(
     "A single false report with a huge execution number blocks the contract permanently.",
-    REDEPLOY,
+    REDEPLOY_ADVICE,
     only_on_destination=True,
 )
 
-RELEASED = {
+RELEASED_BUILDS = {
     # 570094b
     "06feced1976d7d0dace29bdaf6a92e7b": Build("EquivocationJudge", ONE_ROUND_JUDGE),
     # babd88a9
@@ -104,8 +106,8 @@ RELEASED = {
 """Released builds, keyed by bytecode fingerprint. `Schedules` is keyed by the fingerprint of its `eventSchedule()`
 implementation.
 """
-CURRENT = (
-    *dict.fromkeys(build.name for build in RELEASED.values()),
+CURRENT_CONTRACTS = (
+    *dict.fromkeys(build.name for build in RELEASED_BUILDS.values()),
     "StreamFeedWithLimits",
     "RemoteDeliveriesWithLimits",
 )
@@ -114,7 +116,7 @@ CURRENT = (
 
 def identify(runtime_code: bytes) -> Build | None:
     """Return the build with this runtime bytecode, or None if the bytecode matches no release."""
-    if (released := RELEASED.get(fingerprint(runtime_code))) is not None:
+    if (released := RELEASED_BUILDS.get(fingerprint(runtime_code))) is not None:
         return released
-    name = bundled_name(runtime_code, CURRENT)
+    name = bundled_name(runtime_code, CURRENT_CONTRACTS)
     return None if name is None else Build(name)

@@ -20,17 +20,17 @@ from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-OPENING_S = 30.0
+CONNECT_TIMEOUT_S = 30.0
 """The overall timeout for opening a connection. Each attempt has its own shorter timeout with a more specific error."""
-KEYS_S = 600.0
+KEYS_TIMEOUT_S = 600.0
 """The overall timeout for opening keys. Decrypting one keystore can take a minute."""
 
 T = TypeVar("T")
-OnNetwork = AgentConfig | AggregatorConfig
-Settings = OnNetwork | SignerConfig
+NetworkNodeConfig = AgentConfig | AggregatorConfig
+Settings = NetworkNodeConfig | SignerConfig
 
 
-class OutOfReachError(Exception):
+class ResourceUnavailableError(Exception):
     """Raised when a check needs a resource that could not be opened. Another check reports the cause."""
 
 
@@ -44,10 +44,10 @@ class OpenedResource(Generic[T]):
     def get(self) -> T:
         """Return the resource. Raises OutOfReachError if it could not be opened."""
         if isinstance(self.outcome, HourglassError):
-            raise OutOfReachError(self.what)
+            raise ResourceUnavailableError(self.what)
         return self.outcome
 
-    def own(self) -> T:
+    def get_or_raise_cause(self) -> T:
         """Return the resource, or raise the original HourglassError. For the check that reports that error."""
         if isinstance(self.outcome, HourglassError):
             raise self.outcome
@@ -55,11 +55,11 @@ class OpenedResource(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Keys:
+class NodeKeys:
     """A node's account address and public signing keys."""
 
     address: Address
-    of_sets: Mapping[tuple[OperatorSetId, CurveType], bytes] | None = None
+    public_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] | None = None
     """An operator's public keys by operator set and curve. None for an aggregator, or if a remote signer reports none.
     """
 
@@ -69,15 +69,15 @@ class NodeResources:
     """A node's settings, with its opened keys, chain connection and bus connection."""
 
     settings: Settings
-    keys: OpenedResource[Keys]
+    keys: OpenedResource[NodeKeys]
     chain: OpenedResource[EvmChain]
     bus: OpenedResource[NatsBus]
 
     @property
-    def on_network(self) -> OnNetwork:
+    def network_settings(self) -> NetworkNodeConfig:
         """The settings of an agent or aggregator. Raises OutOfReachError for a signer, which has no chain or bus."""
         if isinstance(self.settings, SignerConfig):
-            raise OutOfReachError("a chain and a bus")
+            raise ResourceUnavailableError("a chain and a bus")
         return self.settings
 
     @property
@@ -91,7 +91,7 @@ class NodeResources:
 
 
 @asynccontextmanager
-async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
+async def open_resources(settings: Settings) -> AsyncIterator[NodeResources]:
     """Open the node's keys, then its chain and bus connections. Errors are stored in the result rather than raised."""
     async with AsyncExitStack() as stack:
 
@@ -99,7 +99,7 @@ async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
             label: str,
             context: AbstractAsyncContextManager[T],
             timeout_reason: Reason,
-            timeout_s: float = OPENING_S,
+            timeout_s: float = CONNECT_TIMEOUT_S,
         ) -> OpenedResource[T]:
             try:
                 async with asyncio.timeout(timeout_s):
@@ -111,7 +111,7 @@ async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
                     label, HourglassError(timeout_reason, f"There was no response within {timeout_s:g} s.")
                 )
 
-        keys = await enter("its keys", _keys(settings), Reason.SIGNER_UNREACHABLE, KEYS_S)
+        keys = await enter("its keys", _open_keys(settings), Reason.SIGNER_UNREACHABLE, KEYS_TIMEOUT_S)
         if isinstance(settings, SignerConfig):
             not_applicable = HourglassError(Reason.INVALID_CONFIG, "A signer uses neither chain nor bus.")
             yield NodeResources(
@@ -132,17 +132,17 @@ async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
 
 
 @asynccontextmanager
-async def _keys(settings: Settings) -> AsyncIterator[Keys]:
+async def _open_keys(settings: Settings) -> AsyncIterator[NodeKeys]:
     match settings:
         case AggregatorConfig():
-            yield Keys((await open_account(settings.key)).address)
+            yield NodeKeys((await open_account(settings.key)).address)
         case AgentConfig(signer=RemoteSignerConfig() as signer):
             opening = RemoteSigner.open(signer, settings.committed_to_judge)
             remote = await asyncio.to_thread(opening.__enter__)
             try:
-                yield Keys(remote.operator, await asyncio.to_thread(remote.ask_keys) or None)
+                yield NodeKeys(remote.operator, await asyncio.to_thread(remote.fetch_keys) or None)
             finally:
                 opening.__exit__(None, None, None)
         case operator:
             async with open_keys(operator, default_backend()) as keys:
-                yield Keys(keys.account.address, keys.public_keys)
+                yield NodeKeys(keys.account.address, keys.public_keys)

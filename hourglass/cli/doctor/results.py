@@ -34,12 +34,12 @@ class Grade(Enum):
     F = "the node cannot work."
 
     @property
-    def is_fit(self) -> bool:
+    def is_ready(self) -> bool:
         """True if a node with this grade is ready to run (A to C)."""
         return self not in (Grade.D, Grade.F)
 
 
-FEW = 2
+MAX_WARNINGS_FOR_B = 2
 """The maximum number of warnings for grade B."""
 
 
@@ -85,4 +85,4 @@ def grade(findings: Sequence[CheckResult]) -> Grade:
     if CheckStatus.FAILS in verdicts:
         return Grade.D
     warnings = verdicts.count(CheckStatus.WARNS) + verdicts.count(CheckStatus.UNKNOWN)
-    return Grade.A if warnings == 0 else Grade.B if warnings <= FEW else Grade.C
+    return Grade.A if warnings == 0 else Grade.B if warnings <= MAX_WARNINGS_FOR_B else Grade.C

@@ -10,11 +10,11 @@ from aggregator.console.access import ConsoleAccess
 from hourglass.cli.doctor.resources import NodeResources, Settings
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes
 from hourglass.errors import ConfigError
-from hourglass.monitoring.status_client import ask_readiness, ask_status
+from hourglass.monitoring.status_client import fetch_readiness, fetch_status
 from hourglass.reasons import Fault, reason_by_code
 
 
-async def running_node_is_ready(resources: NodeResources) -> AsyncIterator[CheckResult]:
+async def check_running_node(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Yield each failing readiness check of the running node, as `hourglass health` reports them.
 
     Yields nothing if the node is not running or has no `api` setting.
@@ -23,10 +23,10 @@ async def running_node_is_ready(resources: NodeResources) -> AsyncIterator[Check
     if isinstance(settings, SignerConfig) or settings.api is None or not settings.api.port:
         return
     url = f"http://{settings.api.host}:{settings.api.port}"
-    status = await asyncio.to_thread(ask_status, url, _token(settings)) or {}
+    status = await asyncio.to_thread(fetch_status, url, _console_token(settings)) or {}
     if str(resources.keys.get().address) not in (status.get("agent"), status.get("aggregator")):
         return
-    checks = await asyncio.to_thread(ask_readiness, url)
+    checks = await asyncio.to_thread(fetch_readiness, url)
     failing = [check for check in checks.values() if not check["passes"]]
     for check in failing:
         reason = reason_by_code(str(check["reason"]))
@@ -37,7 +37,7 @@ async def running_node_is_ready(resources: NodeResources) -> AsyncIterator[Check
         yield passes("The running node is ready.")
 
 
-def _token(settings: Settings) -> str:
+def _console_token(settings: Settings) -> str:
     """Return the console token that an aggregator requires for its status API, or an empty string."""
     if isinstance(settings, AggregatorConfig) and settings.console is not None:
         with suppress(ConfigError):  # the token check reports this error

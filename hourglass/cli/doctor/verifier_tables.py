@@ -6,13 +6,13 @@ from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.roots import root_is_disabled
-from hourglass.cli.doctor.operator_sets import freshness
+from hourglass.cli.doctor.operator_sets import check_table_freshness
 from hourglass.cli.doctor.results import CheckResult, fails, passes
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-TRANSPORT = "Request that a new operator table be transported to that chain."
+TRANSPORT_ADVICE = "Request that a new operator table be transported to that chain."
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,11 +36,13 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
     (timestamp,) = await chain.view(abi, verifier, "latestReferenceTimestamp", operator_set)
     if not timestamp:
         return fails(
-            f"Set {operator_set} has no stake table on that chain yet.", Reason.TABLE_UNAVAILABLE, TRANSPORT
+            f"Set {operator_set} has no stake table on that chain yet.",
+            Reason.TABLE_UNAVAILABLE,
+            TRANSPORT_ADVICE,
         )
     if await root_is_disabled(chain, verifier, timestamp):
         message = f"EigenLayer has disabled the root of the latest table of set {operator_set} on that chain."
-        return fails(message, Reason.TABLE_DISABLED, TRANSPORT)
+        return fails(message, Reason.TABLE_DISABLED, TRANSPORT_ADVICE)
     table = await source.operator_table(operator_set, timestamp)
     if (total := table.total_weights[0]) < limits.min_stake:
         message = f"Set {operator_set} holds {total:,} stake, but the contract requires {limits.min_stake:,}."
@@ -54,6 +56,8 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
         table,
         max_table_age_s=limits.max_table_age_s,
     )
-    if (problem := freshness(state, await chain.head())) is not None:
-        return CheckResult(problem.verdict, f"Set {operator_set}: {problem.seen}", problem.reason, TRANSPORT)
+    if (problem := check_table_freshness(state, await chain.head())) is not None:
+        return CheckResult(
+            problem.verdict, f"Set {operator_set}: {problem.seen}", problem.reason, TRANSPORT_ADVICE
+        )
     return passes(f"The table on that chain has {len(table.operators)} operators of set {operator_set}.")

@@ -7,27 +7,27 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.block_time import Span, span_start
 from hourglass.chain.execution_events import block_at
 from hourglass.chain.port import Chain
 from hourglass.cli.common.arguments import (
     ExecutionOption,
     LogFiles,
-    MaybeExecution,
+    OptionalExecutionPrefix,
     WorkflowOption,
-    execution_known,
-    one_of,
-    since_of,
+    argument_or_option,
+    parse_since,
+    resolve_execution_id,
 )
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import Format, Output, clock, show, show_one
-from hourglass.cli.common.progress import working
-from hourglass.cli.common.screen import note, out
-from hourglass.cli.executions.open_records import open_records, task_named
+from hourglass.cli.common.output import Format, Output, format_timestamp, show, show_record
+from hourglass.cli.common.progress import show_progress
+from hourglass.cli.common.screen import out, print_note
+from hourglass.cli.executions.open_records import find_task_attempt, open_records
 from hourglass.records.attempt_events import AttemptEvents
-from hourglass.records.chain import latest_attempts, timed_out
+from hourglass.records.chain import find_timed_out_attempts, latest_attempts
 from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import log_files, read_logs
 from hourglass.records.verdict import Verdict
@@ -36,14 +36,14 @@ from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 
-LATEST = 10
-LOOK_BACK = Span(23 * 86_400, 1_000_000)
+DEFAULT_LIMIT = 10
+DEFAULT_LOOKBACK = Span(23 * 86_400, 1_000_000)
 """Default search range for table output, in seconds and blocks."""
 
 
 async def debug(
     context: Context,
-    execution: MaybeExecution = None,
+    execution: OptionalExecutionPrefix = None,
     timeout_analysis: Annotated[
         bool,
         typer.Option(
@@ -54,7 +54,7 @@ async def debug(
     workflow_id: WorkflowOption = None,
     limit: Annotated[
         int, typer.Option(min=1, help="Maximum number of attempts to show, latest first.")
-    ] = LATEST,
+    ] = DEFAULT_LIMIT,
     since: Annotated[
         str | None,
         typer.Option(
@@ -75,23 +75,25 @@ async def debug(
     del timeout_analysis  # This is the only analysis, so the flag has no effect.
     network = context.network
     files = log_files(context.file, log or ())
-    execution_text = one_of(execution, execution_id)
-    with working("Querying the chain, aggregators and the bus"):
-        resolved_id = None if execution_text is None else await execution_known(execution_text, network.chain)
+    execution_text = argument_or_option(execution, execution_id)
+    with show_progress("Querying the chain, aggregators and the bus"):
+        resolved_id = (
+            None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
+        )
         attempt_filter = AttemptFilter(
-            resolved_id, workflow_id, limit, since, is_short=output is not Format.json
+            resolved_id, workflow_id, limit, since, limit_lookback=output is not Format.json
         )
         verdicts, searched_since = await _analyse(network, attempt_filter, files)
     if output is Format.json:
-        show(output, "", [as_row(verdict, network.names) for verdict in verdicts])
+        show(output, "", [verdict_to_json(verdict, network.names) for verdict in verdicts])
         return
-    since_when = "" if searched_since is None else f" since {clock(searched_since)}"
+    since_when = "" if searched_since is None else f" since {format_timestamp(searched_since)}"
     if not verdicts:
         out.print(f"No phase attempt has timed out{since_when}.")
     elif since_when and len(verdicts) < limit:
-        note(f"No other attempts timed out{since_when}. Use --since to search further back.")
+        print_note(f"No other attempts timed out{since_when}. Use --since to search further back.")
     for verdict in verdicts:
-        show_one(output, _for_people(verdict, network.names))
+        show_record(output, _format_verdict(verdict, network.names))
         out.print()
 
 
@@ -103,7 +105,7 @@ class AttemptFilter:
     workflow: str | None
     limit: int
     since: str | None
-    is_short: bool
+    limit_lookback: bool
     """True to limit the search to `DEFAULT_LOOKBACK`."""
 
 
@@ -114,14 +116,17 @@ async def _analyse(
     execution = attempt_filter.execution
     async with open_records(network, files, execution) as (chain, log, sources):
         if execution is None:
-            found, searched_since = await _latest(chain, log, network, attempt_filter)
+            found, searched_since = await _find_latest_timeouts(chain, log, network, attempt_filter)
         else:
-            task = await task_named(chain, network, execution)
+            task = await find_task_attempt(chain, network, execution)
             if task is not None:
                 is_late = task.status is PhaseStatus.TIMED_OUT
                 return [await sources.verdict(task)] if is_late else [], None
             await log.read_execution(execution)
-            found, searched_since = timed_out(log, [log.execution(execution).execution_id]), None
+            found, searched_since = (
+                find_timed_out_attempts(log, [log.execution(execution).execution_id]),
+                None,
+            )
         attempts = await latest_attempts(log, found, attempt_filter.limit)
         if execution is None:
             sources.logs = read_logs(files, [attempt.slot.execution_id for attempt in attempts])
@@ -134,7 +139,7 @@ async def _analyse(
         ], searched_since
 
 
-async def _latest(
+async def _find_latest_timeouts(
     chain: Chain, log: EventLog, network: NetworkConfig, attempt_filter: AttemptFilter
 ) -> tuple[list[AttemptEvents[LoggedEvent]], ChainTime | None]:
     """Find timed-out attempts, optionally of one workflow. Reads blocks backwards until the limit is reached."""
@@ -143,13 +148,15 @@ async def _latest(
         workflow_id = (await find_workflow(chain, network, attempt_filter.workflow)).workflow_id
     head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
     if attempt_filter.since is not None:
-        since = since_of(attempt_filter.since, head.timestamp)
+        since = parse_since(attempt_filter.since, head.timestamp)
         first = await block_at(chain, since)
-    elif attempt_filter.is_short:
-        first = await span_start(chain, head, LOOK_BACK)
+    elif attempt_filter.limit_lookback:
+        first = await span_start(chain, head, DEFAULT_LOOKBACK)
 
     def found() -> list[AttemptEvents[LoggedEvent]]:
-        return timed_out(log, None if workflow_id is None else log.executions_of(workflow_id), since)
+        return find_timed_out_attempts(
+            log, None if workflow_id is None else log.executions_of(workflow_id), since
+        )
 
     async def is_enough(_: EventLog) -> bool:
         return len(found()) >= attempt_filter.limit or (
@@ -157,11 +164,11 @@ async def _latest(
         )
 
     await log.read_latest(is_enough, first)
-    is_complete = log.is_whole or (workflow_id is not None and log.has_registration(workflow_id))
-    return found(), None if is_complete else await log.time_of(log.looked_back_to)
+    is_complete = log.is_complete or (workflow_id is not None and log.has_registration(workflow_id))
+    return found(), None if is_complete else await log.time_of(log.earliest_block_read)
 
 
-def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
+def verdict_to_json(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     """Convert a verdict to JSON. Weights are decimal strings, because they can exceed the precision of JSON numbers."""
     attempt, answers = verdict.attempt, verdict.answers
     problems = {miss.operator: miss.problem.code for miss in verdict.misses}
@@ -191,7 +198,7 @@ def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
         "deadline": attempt.deadline,
         "told_at": attempt.reported_at,
         "cause": verdict.code,
-        "sentence": VerdictText(verdict, names).whole(),
+        "sentence": VerdictText(verdict, names).full_text(),
         "advice": verdict.advice,
         "signed": named(verdict.signed),
         "missing": named([miss.operator for miss in verdict.misses]),
@@ -203,14 +210,16 @@ def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
+def _format_verdict(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     attempt, answers, text = verdict.attempt, verdict.answers, VerdictText(verdict, names)
     nobody = "nobody" if answers.is_complete else "not known"
     signed = ", ".join(f"{text.name(operator)} ({attempt.stake([operator])})" for operator in verdict.signed)
-    missing = [f"{row['who']} ({row['stake']}): {row['reason']}" for row in map(text.proof, verdict.misses)]
+    missing = [
+        f"{row['who']} ({row['stake']}): {row['reason']}" for row in map(text.detail_row, verdict.misses)
+    ]
     stake = (
         f"{verdict.stake_signed} of {verdict.stake_total} signed, {verdict.stake_short} short of "
-        f"{attempt.threshold * 100 / FULL:.2f} %"
+        f"{attempt.threshold * 100 / FULL_BASIS_POINTS:.2f} %"
     )
     first, last = answers.first_signature_s, answers.last_signature_s
     signatures = "none known to the aggregators"
@@ -220,19 +229,23 @@ def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     reported = ""
     if not attempt.is_task:
         at = attempt.reported_at
-        reported = "; timeout not reported on-chain" if at is None else f"; timeout reported at {clock(at)}"
+        reported = (
+            "; timeout not reported on-chain"
+            if at is None
+            else f"; timeout reported at {format_timestamp(at)}"
+        )
     slot = attempt.slot
     return {
         "execution": "0x" + slot.execution_id.hex(),
         "phase": "a TaskMailbox task"
         if attempt.is_task
         else f"{slot.phase_index} {attempt.phase.name}, attempt {slot.attempt}",
-        "cause": text.whole(),
+        "cause": text.full_text(),
         "→ next": verdict.advice,
         "signed": signed or nobody,
         "missing": "\n".join(missing) or nobody,
         "stake": stake if answers.is_complete else "not known",
         "signatures": signatures,
-        "time": f"{clock(attempt.started_at)} to {clock(attempt.deadline)} ({attempt.deadline - attempt.started_at} "
+        "time": f"{format_timestamp(attempt.started_at)} to {format_timestamp(attempt.deadline)} ({attempt.deadline - attempt.started_at} "
         f"s){reported}",
     }

@@ -7,14 +7,14 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.report_finality import last_final_block
-from hourglass.cli.common.network import token_of
+from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.delivery.contracts.reports_port import is_settled
-from hourglass.extensions.delivery.status_client import ask_deliveries, ask_feeds, ask_remote_deliveries
+from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
+from hourglass.extensions.delivery.status_client import fetch_deliveries, fetch_feeds, fetch_remote_deliveries
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.definition import UNTIL_FINALIZED
@@ -24,10 +24,10 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
-STRANGERS = ("InitiatorNotTrusted", "StartedByStranger")
+UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 UP_TO_DATE = "up to date"
-FEED_STATES = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
+FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
 """Priority of feed states. If aggregators disagree, the highest wins, because an aggregator that has already tried an
 update knows more.
 """
@@ -93,13 +93,13 @@ class FeedDelivery(DeliveryState):
         return f"The value of phase {phase} is {self}."
 
 
-States = dict[int, tuple[DeliveryState, ...]]
+DeliveryStatesByPhase = dict[int, tuple[DeliveryState, ...]]
 """Delivery states by phase index, for completed phases with consumers and for streams with feeds."""
 
 
-async def delivery_states(
+async def read_delivery_states(
     chain: EvmChain, log: EventLog, network: NetworkConfig, execution_id: ExecutionId
-) -> States | None:
+) -> DeliveryStatesByPhase | None:
     """Read the delivery state of an execution's results on the source chain and the configured destination chains.
 
     Returns None if the network has no Deliveries contract. Raises ChainError.
@@ -123,13 +123,13 @@ async def delivery_states(
             is_delivered = await deliveries.is_delivered(workflow, phase, number)
             states[phase] = DeliveryState(consumer.account, is_delivered)
     if not all(state.is_delivered for state in states.values()):
-        for report in await asyncio.to_thread(ask_of_deliveries, network, execution_id):
+        for report in await asyncio.to_thread(fetch_delivery_reports, network, execution_id):
             if (state := states.get(report["phase"])) is not None:
-                states[report["phase"]] = _explained(state, report)
-    all_states: States = {phase: (state,) for phase, state in states.items()}
+                states[report["phase"]] = _with_aggregator_report(state, report)
+    all_states: DeliveryStatesByPhase = {phase: (state,) for phase, state in states.items()}
     if network.chains:
         number = number or await deliveries.number_of(execution_id)
-        for phase, remote_state in await _remote_states(
+        for phase, remote_state in await _read_cross_chain_states(
             chain, network, execution_id, workflow, number, completion_blocks
         ):
             all_states[phase] = (*all_states.get(phase, ()), remote_state)
@@ -137,18 +137,18 @@ async def delivery_states(
         any(phase_definition.is_stream for phase_definition in phases)
         and execution.status is ExecutionStatus.RUNNING
     ):
-        for phase, feed in await asyncio.to_thread(_feed_deliveries, network, execution_id):
+        for phase, feed in await asyncio.to_thread(_fetch_feed_deliveries, network, execution_id):
             all_states[phase] = (*all_states.get(phase, ()), feed)
     return all_states
 
 
-def _feed_deliveries(
+def _fetch_feed_deliveries(
     network: NetworkConfig, execution_id: ExecutionId
 ) -> list[tuple[PhaseIndex, FeedDelivery]]:
     """Query the aggregators for the state of each of the execution's stream feeds."""
-    token = token_of(network)
-    reports = [report for url in network.aggregators for report in ask_feeds(url, execution_id, token)]
-    reports.sort(key=lambda report: FEED_STATES.get(report["state"], 0))
+    token = read_access_token(network)
+    reports = [report for url in network.aggregators for report in fetch_feeds(url, execution_id, token)]
+    reports.sort(key=lambda report: FEED_STATE_PRIORITY.get(report["state"], 0))
     best = {(report["phase"], report["chain_id"]): report for report in reports}
     return [
         (
@@ -161,7 +161,7 @@ def _feed_deliveries(
     ]
 
 
-async def _remote_states(
+async def _read_cross_chain_states(
     chain: EvmChain,
     network: NetworkConfig,
     execution_id: ExecutionId,
@@ -179,7 +179,7 @@ async def _remote_states(
     aggregator_reports: dict[tuple[int, int], dict[str, Any]] | None = None
     states = []
     for destination in network.chains:
-        async with open_remote(destination.settings(), monotonic=True) as remote:
+        async with open_remote_deliveries(destination.settings(), monotonic=True) as remote:
             for phase, completed in completion_blocks.items():
                 consumer = await reports.consumer_of(workflow, phase, remote.chain_id)
                 if consumer is None:
@@ -187,7 +187,7 @@ async def _remote_states(
                 confirmations = consumer.confirmations or 0
                 state = DeliveryState(consumer.account, False, chain_id=remote.chain_id)
                 try:
-                    if await is_settled(reports, remote, workflow, phase, number):
+                    if await is_delivery_complete(reports, remote, workflow, phase, number):
                         state = replace(state, is_delivered=True)
                     else:
                         left = max(0, completed - await last_final_block(chain, confirmations, head_block))
@@ -199,49 +199,49 @@ async def _remote_states(
                 if not state.is_delivered:
                     if aggregator_reports is None:
                         aggregator_reports = await asyncio.to_thread(
-                            _ask_of_other_chains, network, execution_id
+                            _fetch_cross_chain_reports, network, execution_id
                         )
                     if (report := aggregator_reports.get((phase, remote.chain_id))) is not None and report[
                         "error"
                     ]:
-                        state = _explained(state, report)
+                        state = _with_aggregator_report(state, report)
                 states.append((phase, state))
     return states
 
 
-def _explained(state: DeliveryState, report: dict[str, Any]) -> DeliveryState:
+def _with_aggregator_report(state: DeliveryState, report: dict[str, Any]) -> DeliveryState:
     """Return the state with the error and next step from an aggregator's report."""
     match report["state"]:
         case "given up":
             next_step = f"given up after {report['tries']} tries"
         case "declined":
-            next_step = UNTRUSTED if report["error"].startswith(STRANGERS) else DECLINED
+            next_step = UNTRUSTED if report["error"].startswith(UNTRUSTED_INITIATOR_ERRORS) else DECLINED
         case _:
             next_step = f"next retry in {report['next_try_in_s']} s"
     return replace(state, error=report["error"], next_step=next_step)
 
 
-def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
+def fetch_delivery_reports(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
     """Return the delivery reports of the first aggregator with a failure, or else the first non-empty reports."""
-    token = token_of(network)
+    token = read_access_token(network)
     fallback: list[dict[str, Any]] = []
     for url in network.aggregators:
-        reports = ask_deliveries(url, execution_id, token)
+        reports = fetch_deliveries(url, execution_id, token)
         if any(report["error"] for report in reports):
             return reports
         fallback = fallback or reports
     return fallback
 
 
-def _ask_of_other_chains(
+def _fetch_cross_chain_reports(
     network: NetworkConfig, execution_id: ExecutionId
 ) -> dict[tuple[int, int], dict[str, Any]]:
     """Query the aggregators for cross-chain deliveries, keyed by phase and chain ID. Reports with an error take
     priority.
     """
-    token, found = token_of(network), dict[tuple[int, int], dict[str, Any]]()
+    token, found = read_access_token(network), dict[tuple[int, int], dict[str, Any]]()
     for url in network.aggregators:
-        for report in ask_remote_deliveries(url, execution_id, token):
+        for report in fetch_remote_deliveries(url, execution_id, token):
             key = report["phase"], report["chain_id"]
             if key not in found or report["error"]:
                 found[key] = report

@@ -7,24 +7,24 @@ import typer
 from hourglass.cli.common.arguments import (
     ExecutionOption,
     LogFiles,
-    MaybeExecution,
+    OptionalExecutionPrefix,
     WorkflowOption,
-    execution_known,
-    one_of,
-    operator_of,
+    argument_or_option,
+    resolve_execution_id,
+    resolve_operator,
 )
-from hourglass.cli.common.completion import operators
+from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output
-from hourglass.cli.common.signals import until_told_to_stop
+from hourglass.cli.common.signals import run_until_signal
 
-LATEST = 20
+DEFAULT_LIMIT = 20
 """Default number of a workflow's executions shown in table output."""
 
 
 async def logs(
     context: Context,
-    execution: MaybeExecution = None,
+    execution: OptionalExecutionPrefix = None,
     workflow_id: WorkflowOption = None,
     execution_id: ExecutionOption = None,
     phase: Annotated[
@@ -34,7 +34,7 @@ async def logs(
         str | None,
         typer.Option(
             help="Show only this operator's entries, along with chain events. Takes a name or address.",
-            autocompletion=operators,
+            autocompletion=complete_operators,
         ),
     ] = None,
     since: Annotated[
@@ -68,24 +68,24 @@ async def logs(
     In JSON output, `data` contains complete results and the last object has a `cursor`. Pass the cursor to --since with
     the same options to resume from that point, even after a restart or a reorg.
     """
-    execution_text = one_of(execution, execution_id)
+    execution_text = argument_or_option(execution, execution_id)
     if workflow_id is None and execution_text is None:
         raise typer.BadParameter("Name an execution, or a workflow with --workflow.")
     # Imported lazily, because shell completion loads this module and the records package is slow to import.
-    from hourglass.cli.executions.timeline import Asked, print_timeline
+    from hourglass.cli.executions.timeline import TimelineQuery, print_timeline
 
     names = context.network.names
-    operator_address = None if operator is None else str(operator_of(operator, names))
+    operator_address = None if operator is None else str(resolve_operator(operator, names))
     resolved_id = (
-        None if execution_text is None else await execution_known(execution_text, context.network.chain)
+        None if execution_text is None else await resolve_execution_id(execution_text, context.network.chain)
     )
     operator_name = None if operator_address is None else names.get(operator_address, operator_address)
-    max_executions = LATEST if limit is None and since is None and output is not Format.json else limit
+    max_executions = DEFAULT_LIMIT if limit is None and since is None and output is not Format.json else limit
     work = print_timeline(
         context,
-        Asked(workflow_id, resolved_id, phase, operator_name, since, max_executions),
+        TimelineQuery(workflow_id, resolved_id, phase, operator_name, since, max_executions),
         log or (),
         follow,
         output,
     )
-    await (until_told_to_stop(work) if follow else work)
+    await (run_until_signal(work) if follow else work)

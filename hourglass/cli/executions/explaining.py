@@ -6,47 +6,47 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from hourglass.cli.common.arguments import address_of, execution_known, phase_of
+from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id, resolve_phase
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.refusals import unknown_name
-from hourglass.cli.executions.delivery_states import DeliveryState, delivery_states
-from hourglass.cli.executions.open_records import open_records, task_named
+from hourglass.cli.executions.delivery_states import DeliveryState, read_delivery_states
+from hourglass.cli.executions.open_records import find_task_attempt, open_records
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
-from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.identifiers import PhaseIndex
 
-ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
+ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
 """Matches a schedule's address. An execution ID prefix of exactly 40 digits is too unlikely to conflict."""
-WITHOUT_EXECUTION = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
+EMPTY_EXECUTION_FIELDS = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
 
 
 async def explain(
     context: Context, text: str, phase: str | None, attempt: int | None, log_options: Sequence[Path]
 ) -> dict[str, Any]:
     """Explain the execution, TaskMailbox task or schedule that `text` identifies. Raises ConfigError or ChainError."""
-    if ADDRESS.fullmatch(text):
-        return await _about_schedule(context, text)
+    if ADDRESS_PATTERN.fullmatch(text):
+        return await _explain_schedule(context, text)
     network, files = context.network, log_files(context.file, log_options)
-    execution_id = await execution_known(text, network.chain)
+    execution_id = await resolve_execution_id(text, network.chain)
     async with open_records(network, files, execution_id) as (chain, log, sources):
-        task = await task_named(chain, network, execution_id)
+        task = await find_task_attempt(chain, network, execution_id)
         if task is not None:
-            return as_row(await explain_attempt(sources, task), network.names)
+            return explanation_to_json(await explain_attempt(sources, task), network.names)
         await log.read_execution(execution_id)
         index = None
         if phase is not None:
             workflow = await log.workflow_of(log.execution(execution_id))
-            index = phase_of(workflow.definition, phase)
+            index = resolve_phase(workflow.definition, phase)
         explanation = await explain_execution(log, sources, execution_id, index, attempt)
-        states = await delivery_states(chain, log, network, execution_id) or {}
-    return as_row(_with_delivery(explanation, states, index), network.names)
+        states = await read_delivery_states(chain, log, network, execution_id) or {}
+    return explanation_to_json(_with_delivery(explanation, states, index), network.names)
 
 
-async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
+async def _explain_schedule(context: Context, address: str) -> dict[str, Any]:
     """Explain a schedule's state. Raises ConfigError(UNKNOWN_NAME) if there is no such schedule."""
     schedules = await open_schedules(await context.chain(), context.network.chain)
     if schedules is None:
@@ -54,10 +54,10 @@ async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
             f"{address} may be a schedule's address, but `chain.schedules` is not set in the network file."
         )
     deliveries = await open_deliveries(schedules.chain, context.network.chain)
-    state = (await inquire(schedules, address_of(address), deliveries)).standing
+    state = (await diagnose_schedule(schedules, parse_address_argument(address), deliveries)).standing
     cause = None if state.cause is None else state.cause.code
     row = {"sentence": state.sentence, "cause": cause, "advice": state.advice, "schedule": address}
-    return row | WITHOUT_EXECUTION
+    return row | EMPTY_EXECUTION_FIELDS
 
 
 def _with_delivery(
@@ -91,7 +91,7 @@ def _with_delivery(
     return explanation
 
 
-def as_row(explanation: Explanation, names: dict[str, str]) -> dict[str, Any]:
+def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict[str, Any]:
     """Convert an explanation to JSON. Weights are decimal strings, because they can exceed the precision of JSON
     numbers.
     """
@@ -102,7 +102,7 @@ def as_row(explanation: Explanation, names: dict[str, str]) -> dict[str, Any]:
         "advice": "" if cause is None else cause.advice,
     }
     if verdict is None:
-        return row | WITHOUT_EXECUTION
+        return row | EMPTY_EXECUTION_FIELDS
     attempt = verdict.attempt
     return row | {
         "cause": verdict.code or row["cause"],
@@ -122,5 +122,5 @@ def as_row(explanation: Explanation, names: dict[str, str]) -> dict[str, Any]:
             }
             for tick_verdict in verdict.ticks
         ],
-        "proofs": VerdictText(verdict, names).proofs(),
+        "proofs": VerdictText(verdict, names).detail_rows(),
     }

@@ -6,32 +6,32 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.arguments import KnownExecution, execution_known
+from hourglass.cli.common.arguments import ExecutionPrefix, resolve_execution_id
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.network import token_of
+from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import Format, Output, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.executions.recorder import record
-from hourglass.monitoring.status_client import request
+from hourglass.monitoring.status_client import build_request
 from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import encode_recording
 from hourglass.runtime.http_fetch import HttpStatusError, fetch
 from hourglass.workflow.identifiers import ExecutionId
 
-SUFFIX, PAGE_SUFFIX = ".recording", ".html"
-NAMED_BY = 8
+RECORDING_SUFFIX, PAGE_SUFFIX = ".recording", ".html"
+FILE_NAME_DIGITS = 8
 """Number of hex digits of the execution ID in the default file name."""
 PAGE_TIMEOUT_S = 10.0
-REFUSALS = {
+HTTP_ERROR_HINTS = {
     401: "requires its console token: set `token_file` in the network file",
     403: "serves its console only to its own machine: set `console.token_file` in the aggregator's settings",
     404: "does not know this execution, or has no console",
 }
 """Explanations of an aggregator's HTTP error statuses, by status code."""
-WITHOUT_BUS = (
+NO_BUS_WARNING = (
     "Without the bus, the recording contains only on-chain data: inputs, results and certificates, but no operator "
     "responses."
 )
@@ -39,12 +39,12 @@ WITHOUT_BUS = (
 
 async def export(
     context: Context,
-    execution: KnownExecution,
+    execution: ExecutionPrefix,
     file: Annotated[
         Path | None,
         typer.Argument(
             metavar="FILE",
-            help=f"Output file. Default: the first digits of the execution ID, with the suffix {SUFFIX} or "
+            help=f"Output file. Default: the first digits of the execution ID, with the suffix {RECORDING_SUFFIX} or "
             f"{PAGE_SUFFIX}.",
         ),
     ] = None,
@@ -60,22 +60,22 @@ async def export(
     no secrets.
     """
     network = context.network
-    execution_id = await execution_known(execution, network.chain)
-    path = file or Path(execution_id.hex()[:NAMED_BY] + (PAGE_SUFFIX if html else SUFFIX))
+    execution_id = await resolve_execution_id(execution, network.chain)
+    path = file or Path(execution_id.hex()[:FILE_NAME_DIGITS] + (PAGE_SUFFIX if html else RECORDING_SUFFIX))
     # Never overwrite a regular file, which may hold messages that the bus has since dropped. Pipes and terminals are
     # fine.
     if path.is_file():
         raise invalid_config(f"{path} exists already. Choose another name.")
     counts: dict[str, int] = {}
-    with working("Reading the chain and the bus" if not html else "Querying the aggregators"):
+    with show_progress("Reading the chain and the bus" if not html else "Querying the aggregators"):
         if html:
-            data = _page(network, execution_id.hex())
+            data = _fetch_console_page(network, execution_id.hex())
         else:
             recording = await read_recording(network, execution_id)
             data = encode_recording(recording)
             counts = {"events": len(recording.events), "messages": len(recording.messages)}
     path.write_bytes(data)
-    show_one(output, {"file": str(path), "bytes": len(data)} | counts)
+    show_record(output, {"file": str(path), "bytes": len(data)} | counts)
 
 
 async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Recording:
@@ -84,19 +84,19 @@ async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Reco
     Raises ChainError.
     """
     async with EvmChain.connect(network.chain) as chain:
-        recording = await read_from_bus(network, lambda bus: record(chain, bus, execution), WITHOUT_BUS)
+        recording = await read_from_bus(network, lambda bus: record(chain, bus, execution), NO_BUS_WARNING)
         return await record(chain, None, execution) if recording is None else recording
 
 
-def _page(network: NetworkConfig, execution: str) -> bytes:
+def _fetch_console_page(network: NetworkConfig, execution: str) -> bytes:
     """Fetch the execution's console page from the first aggregator that has it. Raises ConfigError(UNKNOWN_NAME)."""
-    token, failures = token_of(network), []
+    token, failures = read_access_token(network), []
     for url in network.aggregators:
-        page_request = request(f"{url}/console/executions/0x{execution}.html", token)
+        page_request = build_request(f"{url}/console/executions/0x{execution}.html", token)
         try:
             return fetch(page_request, PAGE_TIMEOUT_S, 3 * PAGE_TIMEOUT_S)
         except HttpStatusError as error:
-            failures.append(f"{url} {REFUSALS.get(error.status, f'answers {error.status}')}")
+            failures.append(f"{url} {HTTP_ERROR_HINTS.get(error.status, f'answers {error.status}')}")
         except OSError as error:
             failures.append(f"{url} is unreachable: {error}")
     reasons = "; ".join(failures) or "the network file lists no `aggregators`"

@@ -7,24 +7,24 @@ from dataclasses import dataclass
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.refusals import unknown_name
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.stream_feed import read_feed, updating
+from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import NO_ANSWER, Answer, UpdateRule, answer_in
+from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule, decode_price
 from hourglass.workflow.identifiers import Address
 
 
 @dataclass(slots=True)
-class FeedUpdates:
+class FeedUpdater:
     """Keeps one `StreamFeed` up to date, paying gas from the given account."""
 
     payer: Payer
     feed: Address
     rule: UpdateRule
-    _known: Answer = NO_ANSWER
-    _told: str = ""
+    _latest_answer: TimedPrice = NO_PRICE
+    _last_error: str = ""
 
     async def check(self) -> None:
         """Check that a `StreamFeed` exists at the address. Raises ConfigError(UNKNOWN_NAME) otherwise."""
@@ -39,24 +39,24 @@ class FeedUpdates:
                 "with --chain."
             ) from None
 
-    async def bring(self, proof: StreamProof) -> bool:
+    async def update_if_due(self, proof: StreamProof) -> bool:
         """Submit this value if an update is due, and return True if the feed was updated.
 
         A failed update is not retried, because the next value gives another opportunity.
         """
-        new = answer_in(proof.signed)
-        if not self.rule.is_due(new, self._known):
+        new = decode_price(proof.signed)
+        if not self.rule.is_due(new, self._latest_answer):
             return False
         try:
             # Read the feed again, because another account may have updated it.
-            self._known = (await read_feed(self.payer.chain, self.feed)).latest
-            if not self.rule.is_due(new, self._known):
+            self._latest_answer = (await read_feed(self.payer.chain, self.feed)).latest
+            if not self.rule.is_due(new, self._latest_answer):
                 return False
-            await self.payer.send(updating(self.feed, proof), "Updating the feed")
+            await self.payer.send(build_update_call(self.feed, proof), "Updating the feed")
         except ChainError as error:
-            if (message := str(error)) != self._told:
-                note(f"Could not update the feed with the price of {new.time}: {message}")
-            self._told = message
+            if (message := str(error)) != self._last_error:
+                print_note(f"Could not update the feed with the price of {new.time}: {message}")
+            self._last_error = message
             return False
-        self._known, self._told = new, ""
+        self._latest_answer, self._last_error = new, ""
         return True

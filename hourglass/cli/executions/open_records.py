@@ -12,12 +12,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import bn254_end
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskHash
-from hourglass.cli.common.log_setup import log_only
-from hourglass.cli.common.network import token_of
+from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.progress import got_to
+from hourglass.cli.common.progress import update_progress
 from hourglass.errors import BusError
-from hourglass.extensions.delivery.contracts.execution_numbers import executions_until
+from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import task_attempt
 from hourglass.records.event_log import EventLog
@@ -37,20 +37,26 @@ async def open_records(
     The log files are read only if `execution_id` is given. Otherwise the caller reads them once it knows which
     executions it needs.
     """
-    async with EvmChain.connect(network.chain) as chain, bus_if_any(network) as bus:
+    async with EvmChain.connect(network.chain) as chain, open_optional_bus(network) as bus:
         sources = Sources(
             network.aggregators,
-            token_of(network),
+            read_access_token(network),
             network.names,
             bus,
             [] if execution_id is None else read_logs(logs, [execution_id]),
             await bn254_end(chain),
-            _tell_bus_failure,
+            _warn_bus_failure,
         )
-        yield chain, EventLog(chain, on_progress=got_to, count=partial(executions_until, chain)), sources
+        yield (
+            chain,
+            EventLog(chain, on_progress=update_progress, count=partial(read_execution_count, chain)),
+            sources,
+        )
 
 
-async def task_named(chain: EvmChain, network: NetworkConfig, task_hash: ExecutionId) -> PhaseAttempt | None:
+async def find_task_attempt(
+    chain: EvmChain, network: NetworkConfig, task_hash: ExecutionId
+) -> PhaseAttempt | None:
     """Return the TaskMailbox task with this hash as a phase attempt, or None if there is no such task."""
     mailbox = await open_mailbox(chain, network.chain)
     task = None if mailbox is None else await mailbox.task(TaskHash(task_hash))
@@ -58,16 +64,18 @@ async def task_named(chain: EvmChain, network: NetworkConfig, task_hash: Executi
 
 
 @asynccontextmanager
-async def bus_if_any(network: NetworkConfig, consequence: str = "") -> AsyncIterator[StreamReader | None]:
+async def open_optional_bus(
+    network: NetworkConfig, consequence: str = ""
+) -> AsyncIterator[StreamReader | None]:
     """Yield a connection to the network's bus, or None if it is unavailable. A connection error prints a warning.
 
     `consequence` describes what the command's output lacks without the bus. If it is given, a network file without a
     bus also causes a warning.
     """
-    log_only(logging.ERROR)
+    set_up_lazy_logs(logging.ERROR)
     if network.bus is None:
         if consequence:
-            _tell("The network file has no `bus` setting.", consequence)
+            _warn("The network file has no `bus` setting.", consequence)
         yield None
         return
     from hourglass.bus.nats import NatsBus
@@ -76,7 +84,7 @@ async def bus_if_any(network: NetworkConfig, consequence: str = "") -> AsyncIter
         try:
             bus = await stack.enter_async_context(NatsBus.connect(network.bus))
         except BusError as error:
-            _tell(f"Could not connect to the bus: {error}", consequence)
+            _warn(f"Could not connect to the bus: {error}", consequence)
             yield None
             return
         yield bus
@@ -86,21 +94,21 @@ async def read_from_bus(
     network: NetworkConfig, read: Callable[[StreamReader], Awaitable[T]], consequence: str
 ) -> T | None:
     """Call `read` with the bus and return its result. If the bus is unavailable or fails, warn and return None."""
-    async with bus_if_any(network, consequence) as bus:
+    async with open_optional_bus(network, consequence) as bus:
         if bus is None:
             return None
         try:
             return await read(bus)
         except BusError as error:
-            _tell_bus_failure(error, consequence)
+            _warn_bus_failure(error, consequence)
             return None
 
 
-def _tell_bus_failure(error: BusError, consequence: str = "") -> None:
-    _tell(f"Could not finish reading from the bus: {error}", consequence)
+def _warn_bus_failure(error: BusError, consequence: str = "") -> None:
+    _warn(f"Could not finish reading from the bus: {error}", consequence)
 
 
-def _tell(problem: str, consequence: str) -> None:
-    from hourglass.cli.common.screen import note
+def _warn(problem: str, consequence: str) -> None:
+    from hourglass.cli.common.screen import print_note
 
-    note(f"{problem}\n{consequence}".rstrip())
+    print_note(f"{problem}\n{consequence}".rstrip())

@@ -8,8 +8,8 @@ from rich.tree import Tree
 
 BAR_CELLS = 24
 FULL_BPS = 10_000
-DONE, MISSING, NEEDED = "█", "░", "│"
-STYLES: Mapping[str, str] = {
+FILLED_CELL, EMPTY_CELL, THRESHOLD_MARKER = "█", "░", "│"
+STATUS_STYLES: Mapping[str, str] = {
     "COMPLETED": "green",
     "VERIFIED": "green",
     "ACTIVE": "yellow",
@@ -21,7 +21,7 @@ STYLES: Mapping[str, str] = {
 """The display style of each status. Statuses that are not listed are red."""
 
 
-def tree_of(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
+def build_phase_tree(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
     """Build the tree, placing each phase under its dependency with the highest index."""
     tree = Tree(Text(title, style="bold"))
     nodes: dict[int, Tree] = {}
@@ -31,14 +31,14 @@ def tree_of(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
         ready = next(row for row in pending if all(dependency in nodes for dependency in row["after"]))
         pending.remove(ready)
         above = nodes[max(ready["after"])] if ready["after"] else tree
-        node = nodes[ready["phase"]] = above.add(_headline(ready))
-        for line in _details(ready):
+        node = nodes[ready["phase"]] = above.add(_format_headline(ready))
+        for line in _format_details(ready):
             node.add(line)
     return tree
 
 
-def _headline(row: Mapping[str, Any]) -> Text:
-    style = STYLES.get(row["status"], "red")
+def _format_headline(row: Mapping[str, Any]) -> Text:
+    style = STATUS_STYLES.get(row["status"], "red")
     text = Text.assemble(
         (f"{row['phase']} {row['name']}", "bold"), f"  {row['type']}  ", (str(row["status"]), style)
     )
@@ -53,7 +53,7 @@ def _headline(row: Mapping[str, Any]) -> Text:
     return text
 
 
-def _details(row: Mapping[str, Any]) -> list[Text]:
+def _format_details(row: Mapping[str, Any]) -> list[Text]:
     lines = []
     if row["signed bps"] is not None:
         lines.append(
@@ -61,7 +61,7 @@ def _details(row: Mapping[str, Any]) -> list[Text]:
         )
     if row["signed by"]:
         lines.append(Text(f"signed by {', '.join(row['signed by'])}"))
-    lines += [Text(approval_line) for approval_line in map(_approvals, row.get("approvals", ()))]
+    lines += [Text(approval_line) for approval_line in map(_format_approvals, row.get("approvals", ()))]
     if row["ticks"]:
         lines.append(Text(f"ticks {row['ticks']}"))
     lines += [Text(line, style="red") for line in row["not counted"].splitlines()]
@@ -76,7 +76,7 @@ def _details(row: Mapping[str, Any]) -> list[Text]:
     return lines
 
 
-def _approvals(state: Mapping[str, Any]) -> str:
+def _format_approvals(state: Mapping[str, Any]) -> str:
     approved, missing = (", ".join(state[key]) or "none" for key in ("approved", "missing"))
     return f"{len(state['approved'])} of {state['required']} approvals: {approved}; missing: {missing}"
 
@@ -85,6 +85,6 @@ def stake_bar(signed_bps: int, needed_bps: int) -> Text:
     """Render a bar of the share of stake that has signed, with a marker at the quorum threshold."""
     filled = signed_bps * BAR_CELLS // FULL_BPS
     mark = min(BAR_CELLS - 1, needed_bps * BAR_CELLS // FULL_BPS)
-    cells = [DONE if cell < filled else MISSING for cell in range(BAR_CELLS)]
-    cells[mark] = NEEDED
+    cells = [FILLED_CELL if cell < filled else EMPTY_CELL for cell in range(BAR_CELLS)]
+    cells[mark] = THRESHOLD_MARKER
     return Text("".join(cells), style="green" if signed_bps >= needed_bps else "yellow")

@@ -3,12 +3,12 @@
 from collections.abc import Iterable
 
 from hourglass.bus.port import StreamReader
-from hourglass.records.bus import about_execution
+from hourglass.records.bus import read_execution_messages
 from hourglass.records.bus_answers import SECOND_MS
-from hourglass.records.chain import Archive, attempt_of, certificate_of
+from hourglass.records.chain import Archive, read_attempt, read_certificate
 from hourglass.records.event_log import EventLog
-from hourglass.records.participation_record import earliest
-from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, recordable
+from hourglass.records.participation_record import keep_earliest
+from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, sanitize_for_recording
 from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
@@ -24,9 +24,9 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
     certificates: dict[LoggedEvent, bytes] = {}
     tables = {}
     for attempt_events in sorted(log.attempts(), key=lambda item: log.events.index(item.first)):
-        attempt = await attempt_of(log, attempt_events)
+        attempt = await read_attempt(log, attempt_events)
         tables[attempt.table.operator_set, attempt.table.reference_timestamp] = attempt.table
-        certificate = await certificate_of(chain, attempt, attempt_events)
+        certificate = await read_certificate(chain, attempt, attempt_events)
         if attempt_events.last is not None and certificate is not None:
             certificates[attempt_events.last] = certificate.encode()
     events = []
@@ -47,19 +47,19 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
         tables=tuple(tables.values()),
         messages=()
         if bus is None
-        else await _messages(bus, execution_id, {operator_set for operator_set, _ in tables}),
+        else await _read_messages(bus, execution_id, {operator_set for operator_set, _ in tables}),
     )
 
 
-async def _messages(
+async def _read_messages(
     bus: StreamReader, execution_id: ExecutionId, sets: Iterable[OperatorSetId]
 ) -> tuple[RecordedMessage, ...]:
     """Read the execution's bus messages without duplicates, each with the time at which it first arrived."""
     received = [
-        (recordable(message), int(at * SECOND_MS))
-        async for message, at in about_execution(bus, execution_id, sets)
+        (sanitize_for_recording(message), int(at * SECOND_MS))
+        async for message, at in read_execution_messages(bus, execution_id, sets)
     ]
     return tuple(
         RecordedMessage(at, message)
-        for message, at in sorted(earliest(received).items(), key=lambda pair: pair[1])
+        for message, at in sorted(keep_earliest(received).items(), key=lambda pair: pair[1])
     )

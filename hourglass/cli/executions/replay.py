@@ -15,13 +15,13 @@ from rich.text import Text
 from agent.handlers import Handlers
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.arguments import BEGINNING, execution_known
-from hourglass.cli.common.completion import executions_by_id, workflows
+from hourglass.cli.common.arguments import EXECUTION_PREFIX_PATTERN, resolve_execution_id
+from hourglass.cli.common.completion import complete_execution_or_file, complete_workflows
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network_if_any
 from hourglass.cli.common.output import Format, Output, show
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import unknown_name
 from hourglass.cli.common.screen import out
 from hourglass.cli.executions.export import read_recording
@@ -40,7 +40,7 @@ from hourglass.replay.replaying import replay_definition
 from hourglass.workflow.identifiers import Address
 
 HANDLER_TIMEOUT_S = 60.0
-STYLES = {"exact": "green", "differs": "bold red", "gap": "yellow"}
+VERDICT_STYLES = {"exact": "green", "differs": "bold red", "gap": "yellow"}
 
 
 async def replay(
@@ -50,7 +50,7 @@ async def replay(
         typer.Argument(
             metavar="EXECUTION|FILE",
             help="An execution ID, or a file written by `hourglass export`.",
-            autocompletion=executions_by_id,
+            autocompletion=complete_execution_or_file,
         ),
     ],
     handlers: Annotated[
@@ -58,7 +58,7 @@ async def replay(
         typer.Option(
             metavar="MODULE:NAME",
             help="Workflow code to compare with the recording, as MODULE:NAME or FILE.py:NAME.",
-            autocompletion=workflows,
+            autocompletion=complete_workflows,
         ),
     ] = None,
     output: Output = Format.table,
@@ -71,10 +71,10 @@ async def replay(
     Exits with 1 if anything differs. Data missing from the recording is shown as a gap, which does not count as a
     difference. With --handlers, a recording that has no result or tick to compare is an error.
     """
-    recording = _file_content(execution)
+    recording = _load_recording_file(execution)
     if recording is None:
-        with working("Reading the chain and the bus"):
-            execution_id = await execution_known(execution, context.network.chain)
+        with show_progress("Reading the chain and the bus"):
+            execution_id = await resolve_execution_id(execution, context.network.chain)
             recording = await read_recording(context.network, execution_id)
     if handlers is None:
         await _replay(recording, output)
@@ -82,10 +82,10 @@ async def replay(
         await _rerun(recording, handlers, context, output)
 
 
-def _file_content(argument: str) -> Recording | None:
+def _load_recording_file(argument: str) -> Recording | None:
     """Load the recording file, or return None if no such file exists and the argument looks like an execution ID."""
     path = Path(argument)
-    if (argument.startswith("0x") or BEGINNING.fullmatch(argument)) and not path.exists():
+    if (argument.startswith("0x") or EXECUTION_PREFIX_PATTERN.fullmatch(argument)) and not path.exists():
         return None
     try:
         with path.open("rb") as file:
@@ -96,31 +96,35 @@ def _file_content(argument: str) -> Recording | None:
 
 async def _replay(recording: Recording, output: Format) -> None:
     definition = replay_definition(recording)
-    with working("Replaying the execution"):
+    with show_progress("Replaying the execution"):
         attempts = await replay_attempts(recording, default_backend(), secrets.token_bytes)
     if output is Format.json:
         show(
             output,
             "",
             [
-                _row(definition, None),
-                *(_row(finding, replayed) for replayed in attempts for finding in replayed.findings),
+                _finding_to_json(definition, None),
+                *(
+                    _finding_to_json(finding, replayed)
+                    for replayed in attempts
+                    for finding in replayed.findings
+                ),
             ],
         )
     else:
         workflow = recording.workflow
-        _line(
+        _print_line(
             f"{workflow.definition.name}, version {workflow.version}: 0x{recording.execution_id.hex()}",
             "bold",
         )
-        _finding(definition)
+        _print_finding(definition)
         for attempt in attempts:
-            _attempt(attempt)
+            _print_attempt(attempt)
     findings = [definition, *(finding for attempt in attempts for finding in attempt.findings)]
-    _conclude([finding.verdict.value for finding in findings], "Bit-exact", output)
+    _print_summary_and_exit([finding.verdict.value for finding in findings], "Bit-exact", output)
 
 
-def _row(finding: ReplayFinding, replayed: ReplayedAttempt | None) -> dict[str, Any]:
+def _finding_to_json(finding: ReplayFinding, replayed: ReplayedAttempt | None) -> dict[str, Any]:
     terms = None if replayed is None else replayed.attempt.terms
     return {
         "phase": None if terms is None else terms.slot.phase_index,
@@ -131,18 +135,18 @@ def _row(finding: ReplayFinding, replayed: ReplayedAttempt | None) -> dict[str, 
     }
 
 
-def _attempt(replayed: ReplayedAttempt) -> None:
+def _print_attempt(replayed: ReplayedAttempt) -> None:
     attempt, terms = replayed.attempt, replayed.attempt.terms
     status = attempt.status.name if attempt.ended_at is not None else "still open when it was recorded"
     name = f"phase {terms.slot.phase_index}, {terms.phase.name}"
-    _line(f"\n{name}: {terms.phase.phase_type.name}, attempt {terms.slot.attempt}, {status}", "bold")
+    _print_line(f"\n{name}: {terms.phase.phase_type.name}, attempt {terms.slot.attempt}, {status}", "bold")
     for finding in replayed.findings:
-        _finding(finding)
+        _print_finding(finding)
 
 
-def _finding(finding: ReplayFinding) -> None:
+def _print_finding(finding: ReplayFinding) -> None:
     verdict = finding.verdict.value
-    text = Text.assemble((f"  {verdict:8}", STYLES[verdict]), f"{finding.what}: {finding.detail}")
+    text = Text.assemble((f"  {verdict:8}", VERDICT_STYLES[verdict]), f"{finding.what}: {finding.detail}")
     out.print(text, soft_wrap=True)
 
 
@@ -153,8 +157,8 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
     workflow = load_workflow(spec)
     performer = DirectPerformer({recording.workflow.definition_hash: workflow})
     handlers = Handlers(performer, HANDLER_TIMEOUT_S)
-    with working("Running the handlers"), redirect_stdout(sys.stderr):
-        past = await _past_chain(recording, context)
+    with show_progress("Running the handlers"), redirect_stdout(sys.stderr):
+        past = await _open_past_chain(recording, context)
         tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
         results = await rerun(recording, workflow, tools)
     if all(result.now == NO_TICKS for result in results):
@@ -172,37 +176,37 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
     show(
         output,
         f"{recording.workflow.definition.name}, {spec}",
-        [_compared(comparison) for comparison in rows],
+        [_comparison_row(comparison) for comparison in rows],
     )
-    _conclude(
+    _print_summary_and_exit(
         [comparison.verdict.value for comparison in results],
         "The new code matches the certified results",
         output,
     )
 
 
-async def _past_chain(recording: Recording, context: Context) -> PastChain | None:
+async def _open_past_chain(recording: Recording, context: Context) -> PastChain | None:
     """Connect to the chain that handlers may read. Return None if no network file is found or it is a different
     network.
 
     Raises ChainError if an explicitly given network is unreachable.
     """
-    network = load_network_if_any(None if context.named is None else str(context.named))
+    network = load_network_if_any(None if context.explicit_file is None else str(context.explicit_file))
     if network is None:
         return None
     settings, recorded = network.chain, (recording.chain_id, recording.state_machine)
     if (settings.chain_id, Address.parse(settings.state_machine)) != recorded:
         return None
     try:
-        chain = await context.opened(EvmChain.connect(settings))
+        chain = await context.enter_resource(EvmChain.connect(settings))
     except ChainError:
-        if context.named is not None:
+        if context.explicit_file is not None:
             raise
         return None
     return PastChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
 
 
-def _compared(result: RerunResult) -> dict[str, Any]:
+def _comparison_row(result: RerunResult) -> dict[str, Any]:
     return {
         "phase": f"{result.phase_index} {result.phase}",
         "attempt": result.attempt,
@@ -213,19 +217,19 @@ def _compared(result: RerunResult) -> dict[str, Any]:
     }
 
 
-def _conclude(verdicts: Sequence[str], success_label: str, output: Format) -> None:
+def _print_summary_and_exit(verdicts: Sequence[str], success_label: str, output: Format) -> None:
     count = Counter(verdicts)
     if output is Format.table:
         gaps = f", {count['gap']} could not be checked: the recording has gaps" if count["gap"] else ""
         if count["differs"]:
-            _line(f"\n{count['differs']} of {len(verdicts)} differ{gaps}.", "bold red")
+            _print_line(f"\n{count['differs']} of {len(verdicts)} differ{gaps}.", "bold red")
         elif not count["exact"]:
-            _line(f"\nNothing was compared{gaps}.", "bold yellow")
+            _print_line(f"\nNothing was compared{gaps}.", "bold yellow")
         else:
-            _line(f"\n{success_label}: {count['exact']} of {len(verdicts)}{gaps}.", "bold")
+            _print_line(f"\n{success_label}: {count['exact']} of {len(verdicts)}{gaps}.", "bold")
     if count["differs"]:
         raise typer.Exit(Exit.FAILED)
 
 
-def _line(text: str, style: str) -> None:
+def _print_line(text: str, style: str) -> None:
     out.print(Text(text, style=style), soft_wrap=True)

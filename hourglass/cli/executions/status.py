@@ -10,13 +10,19 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from hourglass.cli.common.arguments import data_of, execution_known, one_of, operator_of, since_of
-from hourglass.cli.common.completion import executions, operators
+from hourglass.cli.common.arguments import (
+    argument_or_option,
+    parse_hex_option,
+    parse_since,
+    resolve_execution_id,
+    resolve_operator,
+)
+from hourglass.cli.common.completion import complete_executions, complete_operators
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.network import token_of
-from hourglass.cli.common.output import Format, Output, listing, readable, show
-from hourglass.cli.common.progress import during, got_to
+from hourglass.cli.common.network import read_access_token
+from hourglass.cli.common.output import Format, Output, format_result, format_rows, show
+from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
 
 # Each code path imports its own dependencies, to keep shell completion and the list view fast.
@@ -29,16 +35,16 @@ if TYPE_CHECKING:
     from hourglass.workflow.definition import PhaseDefinition
     from hourglass.workflow.identifiers import ExecutionId
 
-LATEST = 20
-WATCH_S = 0.5
-LONGEST_PAUSE_S = 5.0
-PATIENCE_S = 60.0
+DEFAULT_LIMIT = 20
+WATCH_INTERVAL_S = 0.5
+MAX_BACKOFF_S = 5.0
+WATCH_ERROR_TIMEOUT_S = 60.0
 """How long `--watch` tolerates errors. Users may watch for hours, and the endpoint may be briefly down or rate-limited.
 """
 T = TypeVar("T")
-Seen = tuple[str, str, list[dict[str, Any]]]
+StatusSnapshot = tuple[str, str, list[dict[str, Any]]]
 """A status snapshot: the title, the execution's state (empty for a list), and the rows."""
-ENDED = {
+FINAL_STATE_EXIT_CODES = {
     "COMPLETED": Exit.FINE,
     "FAILED": Exit.FAILED,
     "CANCELLED": Exit.FAILED,
@@ -65,7 +71,7 @@ class Filters:
     state: State | None = None
     since: str | None = None
     operator: str | None = None
-    limit: int = LATEST
+    limit: int = DEFAULT_LIMIT
 
 
 async def status(
@@ -73,13 +79,15 @@ async def status(
     execution: Annotated[
         str | None,
         typer.Argument(
-            help="Execution ID, or a unique prefix. Omit it to list executions.", autocompletion=executions
+            help="Execution ID, or a unique prefix. Omit it to list executions.",
+            autocompletion=complete_executions,
         ),
     ] = None,
     execution_id: Annotated[
         str | None,
         typer.Option(
-            help="The execution ID, given as an option instead of an argument.", autocompletion=executions
+            help="The execution ID, given as an option instead of an argument.",
+            autocompletion=complete_executions,
         ),
     ] = None,
     workflow: Annotated[
@@ -101,12 +109,12 @@ async def status(
         str | None,
         typer.Option(
             help="List only executions assigned to this operator, by name or address.",
-            autocompletion=operators,
+            autocompletion=complete_operators,
         ),
     ] = None,
     limit: Annotated[
         int, typer.Option(min=1, help="Maximum number of executions to list, latest first.")
-    ] = LATEST,
+    ] = DEFAULT_LIMIT,
     watch: Annotated[
         bool,
         typer.Option(
@@ -126,61 +134,63 @@ async def status(
     """
     network = context.network
     filters = Filters(workflow, state, since, operator, limit)
-    execution_text = one_of(execution, execution_id)
+    execution_text = argument_or_option(execution, execution_id)
     if execution_text is not None and filters != Filters():
         raise typer.BadParameter(
             "Filters apply only to the list of executions: remove either the filters or the execution ID."
         )
-    resolved_id = None if execution_text is None else await execution_known(execution_text, network.chain)
+    resolved_id = (
+        None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
+    )
     from hourglass.chain.client import EvmChain
-    from hourglass.extensions.delivery.contracts.execution_numbers import executions_until
+    from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
     from hourglass.records.event_log import EventLog
 
-    chain = await context.opened(EvmChain.connect(network.chain))
-    log = EventLog(chain, on_progress=got_to, count=partial(executions_until, chain))
+    chain = await context.enter_resource(EvmChain.connect(network.chain))
+    log = EventLog(chain, on_progress=update_progress, count=partial(read_execution_count, chain))
 
-    def look() -> Awaitable[Seen]:
+    def look() -> Awaitable[StatusSnapshot]:
         return (
-            _list(network, output, filters, log)
+            _list_executions(network, output, filters, log)
             if resolved_id is None
-            else _phases(network, resolved_id, chain, log)
+            else _read_phases(network, resolved_id, chain, log)
         )
 
-    first = await during("Querying the chain", look())
+    first = await await_with_progress("Querying the chain", look())
     is_plain = output is Format.json or not (watch or first[1])
-    with nullcontext() if is_plain else _screen(watch) as draw:
-        async for title, current_state, rows in repeated(look, first):
+    with nullcontext() if is_plain else _open_screen(watch) as draw:
+        async for title, current_state, rows in poll_with_backoff(look, first):
             if draw is None:
                 show(output, title, rows)
             else:
-                draw(_picture(title, current_state, rows))
-            if not watch or current_state in ENDED:
-                raise typer.Exit(ENDED.get(current_state, Exit.FINE))
+                draw(_render_snapshot(title, current_state, rows))
+            if not watch or current_state in FINAL_STATE_EXIT_CODES:
+                raise typer.Exit(FINAL_STATE_EXIT_CODES.get(current_state, Exit.FINE))
 
 
-def _screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
+def _open_screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
     from hourglass.cli.common.screen import screen
 
     return screen(live)
 
 
-def _picture(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableType":
+def _render_snapshot(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableType":
     """Render a list of executions as text, or a single execution as a tree."""
     from rich.text import Text
 
-    from hourglass.cli.executions.phase_tree import tree_of
+    from hourglass.cli.executions.phase_tree import build_phase_tree
 
     if not state:
-        return Text.from_ansi(listing(title, rows))
-    return tree_of(title, [{**row, "result": readable(row["result"])} for row in rows])
+        return Text.from_ansi(format_rows(title, rows))
+    return build_phase_tree(title, [{**row, "result": format_result(row["result"])} for row in rows])
 
 
-async def repeated(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:
+async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:
     """Yield the initial snapshot, then poll `fetch` and yield each result, backing off on errors.
 
     Raises HourglassError if polling keeps failing for `WATCH_ERROR_TIMEOUT_S`.
     """
-    delay_s, failing_s = WATCH_S, 0.0
+    delay_s, failing_s = WATCH_INTERVAL_S, 0.0
     yield snapshot
     while True:
         await asyncio.sleep(delay_s)
@@ -188,18 +198,20 @@ async def repeated(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncItera
             snapshot = await fetch()
         except HourglassError:
             failing_s += delay_s
-            if failing_s >= PATIENCE_S:
+            if failing_s >= WATCH_ERROR_TIMEOUT_S:
                 raise
-            delay_s = min(2 * delay_s, LONGEST_PAUSE_S)
+            delay_s = min(2 * delay_s, MAX_BACKOFF_S)
             continue
-        delay_s, failing_s = WATCH_S, 0.0
+        delay_s, failing_s = WATCH_INTERVAL_S, 0.0
         yield snapshot
 
 
-async def _list(network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog") -> Seen:
+async def _list_executions(
+    network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog"
+) -> StatusSnapshot:
     """Read the executions that match the filters."""
     from hourglass.chain.execution_events import block_at
-    from hourglass.records.executions import ExecutionFilter, listed, page_of
+    from hourglass.records.executions import ExecutionFilter, list_executions, next_page
     from hourglass.records.read_position import ReadPosition, with_cursor
     from hourglass.workflow.execution import ExecutionStatus
     from hourglass.workflow.identifiers import BlockNumber, WorkflowId
@@ -208,14 +220,14 @@ async def _list(network: "NetworkConfig", output: Format, filters: Filters, log:
     position = None if since is None else ReadPosition.parse(since)
     is_id = workflow is not None and workflow.startswith("0x")
     execution_filter = ExecutionFilter(
-        WorkflowId(data_of(workflow, "--workflow")) if workflow and is_id else workflow,
+        WorkflowId(parse_hex_option(workflow, "--workflow")) if workflow and is_id else workflow,
         None if filters.state is None else ExecutionStatus[filters.state.name.upper()],
-        None if since is None or position else since_of(since, (await log.chain.head()).timestamp),
-        None if filters.operator is None else operator_of(filters.operator, network.names),
+        None if since is None or position else parse_since(since, (await log.chain.head()).timestamp),
+        None if filters.operator is None else resolve_operator(filters.operator, network.names),
     )
 
     async def is_enough(log: "EventLog") -> bool:
-        return len(await listed(log, execution_filter)) >= filters.limit
+        return len(await list_executions(log, execution_filter)) >= filters.limit
 
     if position is not None:
         await log.read_since(BlockNumber(position.block))
@@ -223,27 +235,27 @@ async def _list(network: "NetworkConfig", output: Format, filters: Filters, log:
         await log.read_since(await block_at(log.chain, execution_filter.since))
     else:
         await log.read_latest(is_enough)
-    found = await listed(log, execution_filter)
-    shown, cursor = page_of(found, log, position, filters.limit)
+    found = await list_executions(log, execution_filter)
+    shown, cursor = next_page(found, log, position, filters.limit)
     rows = [summary.row(await log.time_of(summary.events[0].block)) for summary in shown]
     if output is Format.json:
         full_rows = [row | {"result": summary.result} for summary, row in zip(shown, rows, strict=True)]
         rows = with_cursor(full_rows, cursor)
-    is_complete = log.is_whole or since is not None
+    is_complete = log.is_complete or since is not None
     title = f"{len(rows)} of {len(found)} executions" if is_complete else f"The latest {len(rows)} executions"
     return title, "", rows
 
 
-async def _phases(
+async def _read_phases(
     network: "NetworkConfig", execution_id: "ExecutionId", chain: "EvmChain", log: "EventLog"
-) -> Seen:
+) -> StatusSnapshot:
     """Read the phases of an execution, or the state of a TaskMailbox task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
-    from hourglass.cli.executions.delivery_states import delivery_states
+    from hourglass.cli.executions.delivery_states import read_delivery_states
     from hourglass.records.phase_rows import phase_rows, task_row
 
-    aggregator_phases = await asyncio.to_thread(ask_aggregators, network, execution_id)
+    aggregator_phases = await asyncio.to_thread(fetch_phase_reports, network, execution_id)
     mailbox = await open_mailbox(chain, network.chain)
     task = None if mailbox is None else await mailbox.task(TaskHash(execution_id))
     if task is not None:
@@ -254,7 +266,7 @@ async def _phases(
     workflow = await log.workflow_of(execution)
     rows = phase_rows(execution, log.events, workflow.definition, log.now, aggregator_phases, network.names)
     await _add_approvals(rows, network, execution_id, workflow.definition.phases)
-    states = await delivery_states(chain, log, network, execution_id)
+    states = await read_delivery_states(chain, log, network, execution_id)
     if states is not None:
         rows = [row | {"delivery": "; ".join(map(str, states.get(row["phase"], ())))} for row in rows]
     return f"Execution 0x{execution_id.hex()}: {execution.status.name}", execution.status.name, rows
@@ -267,33 +279,33 @@ async def _add_approvals(
     phases: "Sequence[PhaseDefinition]",
 ) -> None:
     """Add the approval state to the rows of open phases that have a MULTI_SIG condition."""
-    from hourglass.records.approvals import approval_states, approvals_of, given_in
+    from hourglass.records.approvals import approval_states, multisig_conditions, parse_approvals
 
-    waiting = [row for row in rows if row["seconds left"] != "" and approvals_of(phases[row["phase"]])]
-    approvals = await asyncio.to_thread(ask_for_approvals, network, execution_id) if waiting else []
+    waiting = [row for row in rows if row["seconds left"] != "" and multisig_conditions(phases[row["phase"]])]
+    approvals = await asyncio.to_thread(fetch_network_approvals, network, execution_id) if waiting else []
     for row in waiting:
-        states = approval_states(phases[row["phase"]], given_in(approvals, row["phase"]))
+        states = approval_states(phases[row["phase"]], parse_approvals(approvals, row["phase"]))
         row["approvals"] = [state.as_dict(network.names) for state in states]
 
 
-def ask_for_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
+def fetch_network_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
     """Fetch the approvals that any of the network's aggregators has received for the execution."""
-    from hourglass.monitoring.status_client import ask_approvals
+    from hourglass.monitoring.status_client import fetch_approvals
 
-    token = token_of(network)
-    return [approval for url in network.aggregators for approval in ask_approvals(url, execution_id, token)]
+    token = read_access_token(network)
+    return [approval for url in network.aggregators for approval in fetch_approvals(url, execution_id, token)]
 
 
-def ask_aggregators(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
+def fetch_phase_reports(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
     """Fetch the execution's phase reports from all aggregators, because each phase may have a different leader.
 
     The first configured aggregator's reports come last in the result.
     """
     from concurrent.futures import ThreadPoolExecutor
 
-    from hourglass.monitoring.status_client import ask_phases
+    from hourglass.monitoring.status_client import fetch_phases
 
-    token, urls = token_of(network), network.aggregators[::-1]
+    token, urls = read_access_token(network), network.aggregators[::-1]
     with ThreadPoolExecutor() as executor:
-        responses = executor.map(lambda url: ask_phases(url, execution_id, token), urls)
+        responses = executor.map(lambda url: fetch_phases(url, execution_id, token), urls)
         return [phase for phases in responses for phase in phases or ()]

@@ -13,27 +13,27 @@ from hourglass.cli.common.arguments import (
     RegisteredWorkflowArgument,
     StreamInput,
     StreamOption,
-    address_of,
-    payload_of,
-    span_of,
+    parse_address_argument,
+    parse_duration_option,
+    parse_payload,
 )
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.log_setup import log_only
-from hourglass.cli.common.network import token_of
-from hourglass.cli.common.output import Format, Output, say
+from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.network import read_access_token
+from hourglass.cli.common.output import Format, Output, print_wrapped
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.signals import until_told_to_stop
-from hourglass.cli.deploy.stream_feed import stream_in
-from hourglass.cli.executions.feed_updates import FeedUpdates
+from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.deploy.stream_feed import select_stream_phase
+from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.client.connection import Connection
-from hourglass.client.streaming import proofs
+from hourglass.client.streaming import verified_proofs
 from hourglass.errors import DefinitionError
-from hourglass.records.result_text import read
+from hourglass.records.result_text import decode_for_display
 from hourglass.records.sources import Sources
 from hourglass.workflow.feed_updates import UpdateRule
-from hourglass.workflow.phase_arguments import basis_points
+from hourglass.workflow.phase_arguments import parse_threshold
 
-POLL_S = 0.1
+POLL_INTERVAL_S = 0.1
 
 
 async def stream(
@@ -75,36 +75,36 @@ async def stream(
 
     With --feed, the command also keeps that contract up to date, for readers that do not submit prices themselves.
     """
-    log_only(logging.WARNING)
+    set_up_lazy_logs(logging.WARNING)
     network, chain = context.network, await context.chain()
     registered = await context.workflow(workflow)
-    index = stream_in(registered.definition, phase)
-    sources = Sources(network.aggregators, token_of(network), network.names)
-    connection = Connection(chain, None, POLL_S, sources=sources)
+    index = select_stream_phase(registered.definition, phase)
+    sources = Sources(network.aggregators, read_access_token(network), network.names)
+    connection = Connection(chain, None, POLL_INTERVAL_S, sources=sources)
     updates = None
     if feed is not None:
         try:
-            moved = basis_points(deviation, "--deviation")
+            moved = parse_threshold(deviation, "--deviation")
         except DefinitionError as error:
             raise invalid_config(error.detail) from error
-        rule = UpdateRule(moved, span_of(heartbeat, "--heartbeat"))
-        updates = FeedUpdates(await context.payer(on_chain), address_of(feed), rule)
+        rule = UpdateRule(moved, parse_duration_option(heartbeat, "--heartbeat"))
+        updates = FeedUpdater(await context.payer(on_chain), parse_address_argument(feed), rule)
         await updates.check()
 
     async def follow() -> None:
-        async with aclosing(proofs(connection, registered, index, payload_of(payload))) as proven:
+        async with aclosing(verified_proofs(connection, registered, index, parse_payload(payload))) as proven:
             async for proof in proven:
-                if updates is None or await updates.bring(proof):
-                    _print(proof, output)
+                if updates is None or await updates.update_if_due(proof):
+                    _print_value(proof, output)
                 if once:
                     return
 
-    await until_told_to_stop(follow())
+    await run_until_signal(follow())
 
 
-def _print(proof: StreamProof, output: Format) -> None:
+def _print_value(proof: StreamProof, output: Format) -> None:
     signed = proof.signed
-    value = read(signed.value)
+    value = decode_for_display(signed.value)
     if output is Format.json:
         row = {
             "time": signed.time,
@@ -116,4 +116,4 @@ def _print(proof: StreamProof, output: Format) -> None:
         }
         typer.echo(json.dumps(row))
     else:
-        say(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {value.text}")
+        print_wrapped(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {value.text}")

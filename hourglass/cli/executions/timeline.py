@@ -7,14 +7,14 @@ from pathlib import Path
 
 import typer
 
-from hourglass.chain.block_time import SETTLED, measure_block_s
+from hourglass.chain.block_time import SETTLED_SPAN, measure_block_s
 from hourglass.chain.execution_events import block_at
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
-from hourglass.cli.common.arguments import phase_of, since_of
+from hourglass.cli.common.arguments import parse_since, resolve_phase
 from hourglass.cli.common.context import Context, find_workflow
-from hourglass.cli.common.output import Format, harmless, show, styled
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, sanitize_for_terminal, show, styled
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import unknown_name
 from hourglass.cli.executions.open_records import open_records
 from hourglass.errors import HourglassError
@@ -23,17 +23,23 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import LogReader, log_files
 from hourglass.records.read_position import ReadPosition, with_cursor
 from hourglass.records.sources import Sources
-from hourglass.records.timeline import TimelineEntry, all_read, concerns, not_before, unread
+from hourglass.records.timeline import (
+    TimelineEntry,
+    end_position,
+    entries_since,
+    matches_filter,
+    unread_entries,
+)
 from hourglass.records.timeline_reader import read_timeline
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex, WorkflowId
 
-FOLLOW_S = 0.5
+FOLLOW_INTERVAL_S = 0.5
 """Interval in seconds at which `--follow` polls the chain for a new head block."""
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class TimelineQuery:
     """The command-line options that select timeline entries. `operator` is the operator's display name."""
 
     workflow: str | None
@@ -46,7 +52,7 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class _Reader:
+class _TimelineReader:
     """Reads the timeline of one execution, or of all of a workflow's."""
 
     log: EventLog
@@ -64,16 +70,20 @@ class _Reader:
         """Return the current timeline entries that match the filters."""
         executions = self.executions()
         found = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
-        return [entry for entry in found if concerns(entry, frozenset(executions), self.phase, self.operator)]
+        return [
+            entry
+            for entry in found
+            if matches_filter(entry, frozenset(executions), self.phase, self.operator)
+        ]
 
 
 async def print_timeline(
-    context: Context, query: Asked, log_options: Sequence[Path], follow: bool, output: Format
+    context: Context, query: TimelineQuery, log_options: Sequence[Path], follow: bool, output: Format
 ) -> None:
     """Print the current timeline. With `follow`, keep printing until cancelled. Raises ConfigError or ChainError."""
     network, files = context.network, log_files(context.file, log_options)
     async with open_records(network) as (chain, log, sources):
-        with working("Reading the chain, the bus and logs"):
+        with show_progress("Reading the chain, the bus and logs"):
             execution_id = query.execution
             workflow = None if query.workflow is None else await find_workflow(chain, network, query.workflow)
             if execution_id is None:
@@ -88,22 +98,24 @@ async def print_timeline(
                         f"not of {query.workflow}."
                     )
                 workflow = await log.workflow_of(log.execution(execution_id))
-            phase = None if query.phase is None else phase_of(workflow.definition, query.phase)
-            reader = _Reader(log, sources, execution_id, workflow.workflow_id, phase, query.operator)
+            phase = None if query.phase is None else resolve_phase(workflow.definition, query.phase)
+            reader = _TimelineReader(log, sources, execution_id, workflow.workflow_id, phase, query.operator)
             logs = [LogReader(path, frozenset(reader.executions())) for path in files]
             sources.logs = [line for each in logs for line in each.lines()]
             timeline = await reader.timeline()
-            depth = SETTLED.blocks(await measure_block_s(log.chain, await log.chain.head()))
-        shown = timeline if query.since is None else _since(query.since, timeline, log.now)
+            depth = SETTLED_SPAN.blocks(await measure_block_s(log.chain, await log.chain.head()))
+        shown = timeline if query.since is None else _entries_since(query.since, timeline, log.now)
         if not follow and output is Format.json:
-            show(output, "", with_cursor([entry.row() for entry in shown], all_read(timeline, head, depth)))
+            show(
+                output, "", with_cursor([entry.row() for entry in shown], end_position(timeline, head, depth))
+            )
             return
-        _print_all(shown, output, all_read(timeline, head, depth))
+        _print_entries(shown, output, end_position(timeline, head, depth))
         if follow:
             await _follow(reader, logs, set(timeline), BlockNumber(head + 1), output)
 
 
-async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: Asked) -> BlockNumber:
+async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: TimelineQuery) -> BlockNumber:
     """Read the workflow's events as far back as the query requires, and return the head block number."""
     workflow_id, limit = workflow.workflow_id, query.limit
     if query.since is not None:
@@ -117,12 +129,12 @@ async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: Ask
         head = await log.read_latest(is_enough)
     executions = log.executions_of(workflow_id)
     if limit is not None and (
-        len(executions) > limit or not (log.is_whole or log.has_registration(workflow_id))
+        len(executions) > limit or not (log.is_complete or log.has_registration(workflow_id))
     ):
-        log.leave_out(executions[:-limit])
-        from hourglass.cli.common.screen import note
+        log.drop_executions(executions[:-limit])
+        from hourglass.cli.common.screen import print_note
 
-        note(f"Showing the latest {limit} executions. Use --limit to show more.")
+        print_note(f"Showing the latest {limit} executions. Use --limit to show more.")
     return head
 
 
@@ -132,21 +144,29 @@ async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition)
     # Go back by the longest phase timeout: aggregators may have new entries for a phase that opened earlier.
     earliest_open = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
     if position is None:
-        return await block_at(chain, min(earliest_open, since_of(since, now)))
+        return await block_at(chain, min(earliest_open, parse_since(since, now)))
     return min(BlockNumber(position.block), await block_at(chain, earliest_open))
 
 
-def _since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list[TimelineEntry]:
+def _entries_since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list[TimelineEntry]:
     """Return the entries after a cursor or a time. Raises ConfigError(INVALID_CONFIG)."""
     position = ReadPosition.parse(text)
-    return not_before(timeline, since_of(text, now)) if position is None else unread(timeline, position)
+    return (
+        entries_since(timeline, parse_since(text, now))
+        if position is None
+        else unread_entries(timeline, position)
+    )
 
 
 async def _follow(
-    reader: _Reader, logs: Sequence[LogReader], seen: set[TimelineEntry], first: BlockNumber, output: Format
+    reader: _TimelineReader,
+    logs: Sequence[LogReader],
+    seen: set[TimelineEntry],
+    first: BlockNumber,
+    output: Format,
 ) -> None:
     """Print new entries after each block until cancelled, and print a notice after each reorg."""
-    from hourglass.cli.common.screen import note
+    from hourglass.cli.common.screen import print_note
 
     log = reader.log
     if reader.execution is None:
@@ -154,32 +174,36 @@ async def _follow(
             log_reader.about = (
                 None  # Do not filter: nodes may log a new execution before this command sees it.
             )
-    async for update in watch(log.chain, first, FOLLOW_S, heads=log.chain.heads):
+    async for update in watch(log.chain, first, FOLLOW_INTERVAL_S, heads=log.chain.heads):
         match update:
             case Reorged(first_removed):
-                log.forget(first_removed)
-                note(f"Reorg: blocks from {first_removed} on were replaced, so their events no longer apply.")
+                log.rewind_to(first_removed)
+                print_note(
+                    f"Reorg: blocks from {first_removed} on were replaced, so their events no longer apply."
+                )
             case HeadAdvanced(block, _, block_s):
                 reader.sources.logs = [line for file_reader in logs for line in file_reader.lines()]
                 try:
                     if reader.execution is None:
-                        await log.complete(reader.workflow)
+                        await log.backfill(reader.workflow)
                     timeline = await reader.timeline()
                 except HourglassError:
                     continue  # The endpoint failed or a block was reorged out. Retry at the next block.
                 fresh = [entry for entry in timeline if entry not in seen]
                 seen.update(fresh)
                 if fresh:
-                    _print_all(fresh, output, all_read(timeline, block.number, SETTLED.blocks(block_s)))
+                    _print_entries(
+                        fresh, output, end_position(timeline, block.number, SETTLED_SPAN.blocks(block_s))
+                    )
             case event:
                 log.events.append(event)
 
 
-def _print_all(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
+def _print_entries(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
     if output is Format.json:
         for row in with_cursor([entry.row() for entry in entries], cursor):
             typer.echo(json.dumps(row))
         return
     styles = {Source.CHAIN: {"bold": True}, Source.LOG: {"dim": True}}
     for entry in entries:
-        typer.echo(styled(harmless(entry.line()), **styles.get(entry.source, {})))
+        typer.echo(styled(sanitize_for_terminal(entry.line()), **styles.get(entry.source, {})))

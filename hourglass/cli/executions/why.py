@@ -4,15 +4,15 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.common.arguments import KnownExecution, LogFiles
+from hourglass.cli.common.arguments import ExecutionPrefix, LogFiles
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, say, show, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, Output, print_wrapped, show, show_record
+from hourglass.cli.common.progress import show_progress
 
 
 async def why(
     context: Context,
-    execution: KnownExecution,
+    execution: ExecutionPrefix,
     phase: Annotated[
         str | None,
         typer.Argument(help="Phase name or zero-based index. Default: the phase that blocks the execution."),
@@ -35,14 +35,14 @@ async def why(
     # Imported lazily, because shell completion loads this module and the records package is slow to import.
     from hourglass.cli.executions.explaining import explain
 
-    with working("Querying the chain, aggregators and the bus"):
+    with show_progress("Querying the chain, aggregators and the bus"):
         explanation = await explain(context, execution, phase, attempt, log or ())
     if output is Format.json:
-        show_one(output, explanation)
+        show_record(output, explanation)
         return
-    say(explanation["sentence"])
+    print_wrapped(explanation["sentence"])
     show(output, "", explanation["proofs"])
     if explanation["advice"]:
-        say(f"→ {explanation['advice']}")
+        print_wrapped(f"→ {explanation['advice']}")
     if explanation["cause"]:
-        say(f"  {explanation['cause']}: docs/reasons.md", dim=True)
+        print_wrapped(f"  {explanation['cause']}: docs/reasons.md", dim=True)

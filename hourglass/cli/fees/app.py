@@ -10,18 +10,18 @@ from hourglass.chain.fees.tokens import ETHER, currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import (
     ExecutionArgument,
-    address_of,
-    executed_workflow,
-    execution_of,
-    phase_of,
+    fetch_execution_workflow,
+    parse_address_argument,
+    parse_execution_id,
+    resolve_phase,
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show, show_one
-from hourglass.cli.common.progress import during, working
+from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
-from hourglass.cli.fees.claims import Claims
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, PhaseIndex
@@ -36,9 +36,9 @@ VaultOption = Annotated[
         "earlier executions used.",
     ),
 ]
-PERCENT_BPS = 100
+BPS_PER_PERCENT = 100
 NO_TOKEN = "ether"
-MOST_WEI = 2**96 - 1
+MAX_AMOUNT_WEI = 2**96 - 1
 """The largest allowance that the fee vault can store: about 79 billion ether."""
 WEI_PER_GWEI = 10**9
 
@@ -54,15 +54,17 @@ async def show_(
 ) -> None:
     """Show the fee vault's prices, and an account's credit."""
     account = context.address(address)
-    with working("Querying the fee vault"):
+    with show_progress("Querying the fee vault"):
         chain = await context.chain()
         fee_vault = await _find_vault(chain, vault)
-        fields = await _prices(fee_vault) | {"account": str(account)}
+        fields = await _price_fields(fee_vault) | {"account": str(account)}
         for token in await fee_vault.tokens():
             currency = await currency_of(chain, token)
-            fields[f"credit in {token or NO_TOKEN}"] = currency.shown(await fee_vault.credit(token, account))
-        fields |= await _allowance(fee_vault, account, context.network.chain.deliveries)
-    show_one(output, fields)
+            fields[f"credit in {token or NO_TOKEN}"] = currency.format_amount(
+                await fee_vault.credit(token, account)
+            )
+        fields |= await _allowance_fields(fee_vault, account, context.network.chain.deliveries)
+    show_record(output, fields)
 
 
 @app.command()
@@ -82,14 +84,14 @@ async def claim(
 
     Anyone may claim on behalf of any operator. Exits with 1 if there was nothing to claim.
     """
-    operator_address, execution_id = context.address(operator), execution_of(execution)
+    operator_address, execution_id = context.address(operator), parse_execution_id(execution)
     payer = await context.payer()
-    claims = Claims(payer, await _find_vault(payer.chain, vault), execution_id, operator_address)
-    definition = (await executed_workflow(payer.chain, execution_id)).definition
+    claims = FeeClaimer(payer, await _find_vault(payer.chain, vault), execution_id, operator_address)
+    definition = (await fetch_execution_workflow(payer.chain, execution_id)).definition
     all_phases = map(PhaseIndex, range(len(definition.phases)))
     rows = []
-    for index in all_phases if phase is None else [phase_of(definition, phase)]:
-        claim = await during("Claiming", claims.claim(index))
+    for index in all_phases if phase is None else [resolve_phase(definition, phase)]:
+        claim = await await_with_progress("Claiming", claims.claim(index))
         rows.append({"phase": index, "name": definition.phases[index].name, **asdict(claim)})
     show(output, f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
@@ -112,8 +114,10 @@ async def withdraw(
 
     Exits with 1 if the account has no credit.
     """
-    receiver = address_of(to) if to else None
-    selected_tokens = None if token is None else (None if token == NO_TOKEN else address_of(token),)
+    receiver = parse_address_argument(to) if to else None
+    selected_tokens = (
+        None if token is None else (None if token == NO_TOKEN else parse_address_argument(token),)
+    )
     payer, rows = await context.payer(), []
     fee_vault = await _find_vault(payer.chain, vault)
     for token_address in selected_tokens or await fee_vault.tokens():
@@ -121,9 +125,9 @@ async def withdraw(
         if amount:
             await payer.send(fee_vault.withdraw(token_address, receiver), "Paying out")
             currency = await currency_of(payer.chain, token_address)
-            rows.append({"withdrawn": currency.shown(amount), "to": str(receiver or payer.address)})
+            rows.append({"withdrawn": currency.format_amount(amount), "to": str(receiver or payer.address)})
     if not rows:
-        note(f"{payer.address} has no credit in {fee_vault.address}.")
+        print_note(f"{payer.address} has no credit in {fee_vault.address}.")
     show(output, "Paid out", rows)
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
@@ -144,11 +148,11 @@ async def deposit(
     """
     account, amount_wei = context.address(to), wei_of(amount)
     payer = await context.payer()
-    fee_vault = await _find_paying_vault(payer.chain, vault)
+    fee_vault = await _find_vault_with_allowances(payer.chain, vault)
     await payer.send(fee_vault.deposit(amount_wei, account), "Depositing")
     credit = await fee_vault.credit(None, account)
-    fields = {"deposited": ETHER.shown(amount_wei), "account": str(account)}
-    show_one(output, fields | {"credit in ether": ETHER.shown(credit)})
+    fields = {"deposited": ETHER.format_amount(amount_wei), "account": str(account)}
+    show_record(output, fields | {"credit in ether": ETHER.format_amount(credit)})
 
 
 @app.command()
@@ -174,57 +178,59 @@ async def allow(
     wei_per_day, spender_text = wei_of(per_day), spender or context.network.chain.deliveries
     if spender_text is None:
         raise invalid_config("The network file has no `chain.deliveries`: set it, or pass --spender.")
-    spender_address, payer = address_of(spender_text), await context.payer()
-    fee_vault = await _find_paying_vault(payer.chain, vault)
+    spender_address, payer = parse_address_argument(spender_text), await context.payer()
+    fee_vault = await _find_vault_with_allowances(payer.chain, vault)
     await payer.send(fee_vault.allow(spender_address, wei_per_day), "Setting the allowance")
     allowance = await fee_vault.allowance(payer.address, spender_address)
     remaining_wei = 0 if allowance is None else allowance.available
     if wei_per_day and not (await fee_vault.schedule()).max_gas_price_wei:
-        note("The vault refunds no gas until its fee manager sets a `maxGasPrice`.")
+        print_note("The vault refunds no gas until its fee manager sets a `maxGasPrice`.")
     elif wei_per_day and not remaining_wei:
-        note(f"{payer.address} has no credit to spend: add some with `hourglass fees deposit`.")
+        print_note(f"{payer.address} has no credit to spend: add some with `hourglass fees deposit`.")
     fields = {
         "account": str(payer.address),
         "spender": str(spender_address),
-        "a day": ETHER.shown(wei_per_day),
+        "a day": ETHER.format_amount(wei_per_day),
     }
-    show_one(output, fields | {"left now": ETHER.shown(remaining_wei)})
+    show_record(output, fields | {"left now": ETHER.format_amount(remaining_wei)})
 
 
 def wei_of(text: str) -> int:
     """Parse an ether amount into wei. Raises ConfigError(INVALID_CONFIG) if the amount is invalid or too large."""
-    amount = ETHER.parsed(text)
-    if amount > MOST_WEI:
+    amount = ETHER.parse_amount(text)
+    if amount > MAX_AMOUNT_WEI:
         raise invalid_config(f"{text} ether is more than exists.")
     return amount
 
 
-async def _prices(vault: FeeVault) -> dict[str, Any]:
+async def _price_fields(vault: FeeVault) -> dict[str, Any]:
     schedule = await vault.schedule()
     currency = await currency_of(vault.chain, schedule.token)
-    execution = currency.shown(schedule.phase_fee)
+    execution = currency.format_amount(schedule.phase_fee)
     return {
         "vault": str(vault.address),
         "fees are in": str(schedule.token or NO_TOKEN),
-        "to register a workflow": currency.shown(schedule.workflow_fee),
+        "to register a workflow": currency.format_amount(schedule.workflow_fee),
         "to execute, by the phase": f"as {schedule.pricer} says" if schedule.pricer else execution,
-        "of it the protocol's": f"{schedule.protocol_bps / PERCENT_BPS:g} %",
-        "for submitting a result": currency.shown(schedule.submitter_bounty),
+        "of it the protocol's": f"{schedule.protocol_bps / BPS_PER_PERCENT:g} %",
+        "for submitting a result": currency.format_amount(schedule.submitter_bounty),
         "gas is paid back at up to": f"{schedule.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
     }
 
 
-async def _allowance(vault: FeeVault, account: Address, deliveries: str | None) -> dict[str, str]:
+async def _allowance_fields(vault: FeeVault, account: Address, deliveries: str | None) -> dict[str, str]:
     """Return the account's daily delivery allowance and the amount left today, as display fields.
 
     Returns an empty dict if no Deliveries contract is configured or the vault does not support allowances.
     """
-    allowance = None if deliveries is None else await vault.allowance(account, address_of(deliveries))
+    allowance = (
+        None if deliveries is None else await vault.allowance(account, parse_address_argument(deliveries))
+    )
     if allowance is None:
         return {}
     return {
-        "deliveries may cost it a day": ETHER.shown(allowance.per_day),
-        "of that is left now": ETHER.shown(allowance.available),
+        "deliveries may cost it a day": ETHER.format_amount(allowance.per_day),
+        "of that is left now": ETHER.format_amount(allowance.available),
     }
 
 
@@ -232,10 +238,12 @@ async def _find_vault(chain: EvmChain, address: str | None) -> FeeVault:
     """Return the vault at the given address, or else the state machine's. Raises ConfigError(NO_FEE_VAULT) if it has
     none.
     """
-    return await FeeVault.require(chain) if address is None else FeeVault(chain, address_of(address))
+    return (
+        await FeeVault.require(chain) if address is None else FeeVault(chain, parse_address_argument(address))
+    )
 
 
-async def _find_paying_vault(chain: EvmChain, address: str | None) -> FeeVault:
+async def _find_vault_with_allowances(chain: EvmChain, address: str | None) -> FeeVault:
     """Find the fee vault as `_find_vault` does. Raises ConfigError(CONTRACT_OUTDATED) if it does not support
     allowances.
     """

@@ -9,29 +9,29 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
-    address_of,
-    execution_of,
-    payload_of,
+    parse_address_argument,
+    parse_execution_id,
+    parse_payload,
 )
-from hourglass.cli.common.completion import workflows
+from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show, show_one
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.fees.app import wei_of
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.extensions.insurance.contract import CoverOffer, EvmCover, from_account
+from hourglass.extensions.insurance.contract import CoverOffer, EvmCover, build_account_call
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 app = typer.Typer()
 
 BPS_PER_PERCENT = 100
-MOST_PREMIUM = 100.0
+MAX_PREMIUM_PERCENT = 100.0
 
-CoverContract = Annotated[
+ContractOption = Annotated[
     str | None,
     typer.Option(
         "--contract",
@@ -48,15 +48,15 @@ async def list_(
         str | None, typer.Argument(metavar="WORKFLOW", help="The workflow's name or id. Default: all.")
     ] = None,
     creator: CreatorOption = None,
-    contract: CoverContract = None,
+    contract: ContractOption = None,
     output: Output = Format.table,
 ) -> None:
     """List insurance offers for executions, cheapest first."""
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
-    await _warn_of_released_offers(payer)
+    await _warn_about_legacy_offers(payer)
     workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
-    rows = [await _row(cover, cover_offer) for cover_offer in await cover.offers(workflow_id)]
+    rows = [await _offer_row(cover, cover_offer) for cover_offer in await cover.offers(workflow_id)]
     show(output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows)
 
 
@@ -65,12 +65,16 @@ async def offer(
     context: AccountContext,
     workflow: Annotated[
         str,
-        typer.Argument(metavar="WORKFLOW", help="The workflow's name, or its id.", autocompletion=workflows),
+        typer.Argument(
+            metavar="WORKFLOW", help="The workflow's name, or its id.", autocompletion=complete_workflows
+        ),
     ],
     deposit: Annotated[str, typer.Argument(help="The ether to deposit as collateral for payouts.")],
     premium: Annotated[
         float,
-        typer.Option(min=0, max=MOST_PREMIUM, help="The premium as a percentage of the insured amount."),
+        typer.Option(
+            min=0, max=MAX_PREMIUM_PERCENT, help="The premium as a percentage of the insured amount."
+        ),
     ],
     most: Annotated[
         str | None,
@@ -83,7 +87,7 @@ async def offer(
         ),
     ] = "",
     creator: CreatorOption = None,
-    contract: CoverContract = None,
+    contract: ContractOption = None,
     output: Output = Format.table,
 ) -> None:
     """Offer insurance for a workflow: you earn a premium, and pay out if an insured execution fails or is late.
@@ -92,11 +96,11 @@ async def offer(
     so an outage costs you at most `--most`. The workflow must define a timeout for the whole execution. Insure only
     workflows whose definitions you have reviewed and whose operators you trust.
     """
-    deposit_wei, payload_hash = wei_of(deposit), keccak(payload_of(input))
+    deposit_wei, payload_hash = wei_of(deposit), keccak(parse_payload(input))
     max_insured_wei = deposit_wei // 10 if most is None else wei_of(most)
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
-    await _warn_of_released_offers(payer)
+    await _warn_about_legacy_offers(payer)
     workflow_id = (await context.workflow(workflow, creator)).workflow_id
     terms = workflow_id, payload_hash, max_insured_wei, round(premium * BPS_PER_PERCENT)
     await payer.send(cover.call("offerFor", *terms, value_wei=deposit_wei))
@@ -105,7 +109,7 @@ async def offer(
         for cover_offer in await cover.offers(workflow_id)
         if cover_offer.underwriter == payer.address
     ]
-    show_one(output, await _row(cover, max(own_offers, key=lambda cover_offer: cover_offer.number)))
+    show_record(output, await _offer_row(cover, max(own_offers, key=lambda cover_offer: cover_offer.number)))
 
 
 @app.command()
@@ -114,7 +118,7 @@ async def renew(
     offer: Annotated[
         int, typer.Argument(min=0, help="The offer's number, as shown by `hourglass cover list`.")
     ],
-    contract: CoverContract = None,
+    contract: ContractOption = None,
     output: Output = Format.table,
 ) -> None:
     """Reactivate one of your offers that was suspended after a payout.
@@ -124,7 +128,7 @@ async def renew(
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
     await payer.send(cover.call("renew", offer))
-    show_one(output, await _row(cover, await cover.offer(offer)))
+    show_record(output, await _offer_row(cover, await cover.offer(offer)))
 
 
 @app.command()
@@ -132,11 +136,11 @@ async def buy(
     _context: AccountContext,
     execution: ExecutionArgument,
     amount: Annotated[str, typer.Argument(help="The ether to receive if the execution fails or is late.")],
-    contract: CoverContract = None,
+    contract: ContractOption = None,
     output: Output = Format.table,
 ) -> None:
     """Always fails: insurance can only be bought when an execution starts. Use `hourglass workflow execute --cover`."""
-    execution_of(execution)
+    parse_execution_id(execution)
     raise ConfigError(
         Reason.COVER_TOO_LATE,
         f"To insure a new execution, run `hourglass workflow execute NAME --cover {amount}`.",
@@ -147,7 +151,7 @@ async def buy(
 async def claim(
     context: AccountContext,
     execution: ExecutionArgument,
-    contract: CoverContract = None,
+    contract: ContractOption = None,
     output: Output = Format.table,
 ) -> None:
     """Settle the insurance of an execution that has ended or is late, and withdraw any amount due to the account.
@@ -155,7 +159,7 @@ async def claim(
     Anyone may settle an execution's insurance. Exits with 1 if nothing is due to the account.
     """
     payer = await context.payer()
-    covers, execution_id = await _find_all_covers(payer, contract), execution_of(execution)
+    covers, execution_id = await _find_all_covers(payer, contract), parse_execution_id(execution)
     for cover in covers:
         if await cover.covered_wei(execution_id):
             await payer.send(cover.call("settle", execution_id))
@@ -165,7 +169,7 @@ async def claim(
 @app.command()
 async def withdraw(
     context: AccountContext,
-    contract: CoverContract = None,
+    contract: ContractOption = None,
     vault: Annotated[
         str | None,
         typer.Option(
@@ -189,12 +193,12 @@ async def withdraw(
 
 async def _find_cover(payer: Payer, contract: str | None) -> EvmCover:
     """Return the insurance contract at the given address, or by default this release's deployment."""
-    return await EvmCover.find(payer.chain, address_of(contract) if contract else None)
+    return await EvmCover.find(payer.chain, parse_address_argument(contract) if contract else None)
 
 
 async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]:
     """Return the insurance contract at the given address, or by default both the current and the first version."""
-    legacy_contract = None if contract else await EvmCover.find_released(payer.chain)
+    legacy_contract = None if contract else await EvmCover.find_first_version(payer.chain)
     covers = [] if legacy_contract is None else [legacy_contract]
     try:
         covers.insert(0, await _find_cover(payer, contract))
@@ -204,29 +208,29 @@ async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]
     return covers
 
 
-async def _row(cover: EvmCover, cover_offer: CoverOffer) -> dict[str, Any]:
+async def _offer_row(cover: EvmCover, cover_offer: CoverOffer) -> dict[str, Any]:
     covered = await cover.chain.workflow(cover_offer.workflow_id)
     return {
         "offer": cover_offer.number,
         "workflow": "" if covered is None else covered.definition.name,
         "version": None if covered is None else covered.version,
         "premium": f"{cover_offer.premium_bps / BPS_PER_PERCENT:g} %",
-        "for one execution": ETHER.shown(cover_offer.available_wei),
-        "free": ETHER.shown(cover_offer.free_wei),
+        "for one execution": ETHER.format_amount(cover_offer.available_wei),
+        "free": ETHER.format_amount(cover_offer.free_wei),
         "underwriter": str(cover_offer.underwriter),
         "payload hash": "0x" + cover_offer.payload_hash.hex(),
-        "to be renewed": cover_offer.rests,
+        "to be renewed": cover_offer.is_suspended,
     }
 
 
-async def _warn_of_released_offers(payer: Payer) -> None:
+async def _warn_about_legacy_offers(payer: Payer) -> None:
     """Warn an underwriter who still has open offers in the first version of the insurance contract."""
-    legacy_contract = await EvmCover.find_released(payer.chain)
+    legacy_contract = await EvmCover.find_first_version(payer.chain)
     offers = () if legacy_contract is None else await legacy_contract.offers()
     free = sum(cover_offer.free_wei for cover_offer in offers if cover_offer.underwriter == payer.address)
     if free:
-        note(
-            f"{ETHER.shown(free)} of your deposit still backs offers in an earlier contract, which buyers can "
+        print_note(
+            f"{ETHER.format_amount(free)} of your deposit still backs offers in an earlier contract, which buyers can "
             "accept after an execution has failed. → hourglass cover withdraw"
         )
 
@@ -239,17 +243,21 @@ async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, out
             await payer.send(cover.call("withdraw"))
         total_wei += amount
     fees = await _collect_fees(payer, vault)
-    fields = {"account": str(payer.address), "paid out": ETHER.shown(total_wei)}
-    show_one(output, fields | ({"fees paid back": ", ".join(fees)} if fees else {}))
+    fields = {"account": str(payer.address), "paid out": ETHER.format_amount(total_wei)}
+    show_record(output, fields | ({"fees paid back": ", ".join(fees)} if fees else {}))
     if not total_wei and not fees:
-        note("The account is owed nothing.")
+        print_note("The account is owed nothing.")
         raise typer.Exit(Exit.FAILED)
 
 
 async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
     """Withdraw the fee vault's refunds for the payer's insured executions, and return the formatted amounts."""
     chain = payer.chain
-    vault = FeeVault(chain, address_of(vault_address)) if vault_address else await FeeVault.find(chain)
+    vault = (
+        FeeVault(chain, parse_address_argument(vault_address))
+        if vault_address
+        else await FeeVault.find(chain)
+    )
     if vault is None:
         return []
     try:
@@ -260,6 +268,8 @@ async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
     for token in await vault.tokens():
         credit = await vault.credit(token, account)
         if credit:
-            await payer.send(from_account(account, "collect", str(vault.address), str(token or ZERO_ADDRESS)))
-            fees.append((await currency_of(chain, token)).shown(credit))
+            await payer.send(
+                build_account_call(account, "collect", str(vault.address), str(token or ZERO_ADDRESS))
+            )
+            fees.append((await currency_of(chain, token)).format_amount(credit))
     return fees

@@ -3,21 +3,21 @@
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.insurance.contract import EvmCover, from_account, started_in
+from hourglass.extensions.insurance.contract import EvmCover, build_account_call, started_execution_id
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 
 def print_fee(fee: str) -> None:
     """Print a fee before it is paid."""
-    note(f"Fee: {fee}")
+    print_note(f"Fee: {fee}")
 
 
-async def start_covered(
+async def start_insured_execution(
     payer: Payer, workflow: RegisteredWorkflow, payload: bytes, amount_wei: int, max_fee: str | None
 ) -> ExecutionId:
     """Start an insured execution using the cheapest matching offer.
@@ -25,7 +25,7 @@ async def start_covered(
     Raises ConfigError(UNKNOWN_NAME) if no offer matches, and ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`.
     """
     # Import lazily, because the client package loads structlog.
-    from hourglass.client.paying import pay
+    from hourglass.client.paying import prepare_fee_payment
 
     chain, fee_wei = payer.chain, 0
     cover = await EvmCover.find(chain)
@@ -35,35 +35,40 @@ async def start_covered(
     if vault is not None:
         phases = len(workflow.definition.phases)
         price = await vault.quote(workflow.workflow_id, account, payload, phases)
-        fee_wei, _ = await pay(chain, payer.sender, vault, price, max_fee, print_fee, taken_by=account)
-    await _have_trusted(payer, workflow.creator, account)
-    call = cover.starting(offer, amount_wei, payload, fee_wei)
+        fee_wei, _ = await prepare_fee_payment(
+            chain, payer.sender, vault, price, max_fee, print_fee, taken_by=account
+        )
+    await _authorize_insurance_account(payer, workflow.creator, account)
+    call = cover.build_start_call(offer, amount_wei, payload, fee_wei)
     receipt = await payer.send(call, f"Starting {workflow.definition.name}")
-    note(f"Covered for {ETHER.shown(amount_wei)}: {ETHER.shown(offer.premium_wei(amount_wei))}")
-    return started_in(receipt)
+    print_note(
+        f"Covered for {ETHER.format_amount(amount_wei)}: {ETHER.format_amount(offer.premium_wei(amount_wei))}"
+    )
+    return started_execution_id(receipt)
 
 
-async def _have_trusted(payer: Payer, creator: Address, account: Address) -> None:
+async def _authorize_insurance_account(payer: Payer, creator: Address, account: Address) -> None:
     """Authorize the payer's insurance account as a starter, so that consumers accept its executions.
 
     Only the workflow creator can do this. If the payer is another authorized starter, print a note instead.
     """
     deliveries = await open_deliveries(payer.chain, payer.network.chain)
-    if deliveries is None or await deliveries.starts_for(creator, account):
+    if deliveries is None or await deliveries.is_sponsored_starter(creator, account):
         return
     if creator == payer.address:
         await payer.send(
-            deliveries.trusting(account), "Authorizing the account that starts insured executions"
+            deliveries.build_set_starter_call(account),
+            "Authorizing the account that starts insured executions",
         )
-        note(f"Consumers now accept the executions that {account} starts for you.")
-    elif await deliveries.starts_for(creator, payer.address):
-        note(
+        print_note(f"Consumers now accept the executions that {account} starts for you.")
+    elif await deliveries.is_sponsored_starter(creator, payer.address):
+        print_note(
             f"Consumers reject this execution's results until {creator} calls `setStarter({account}, true)` on "
             f"{deliveries.address}."
         )
 
 
-async def cancelling_covered(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
+async def build_insured_cancel_call(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
     """Build the call that cancels the payer's insured execution, or return None for any other execution."""
     view = await payer.chain.execution(execution_id)
     if view is None or view.initiator == payer.address:
@@ -72,4 +77,4 @@ async def cancelling_covered(payer: Payer, execution_id: ExecutionId) -> CallCon
         account = await (await EvmCover.find(payer.chain)).account_of(payer.address)
     except ConfigError:
         return None
-    return from_account(account, "cancel", execution_id) if view.initiator == account else None
+    return build_account_call(account, "cancel", execution_id) if view.initiator == account else None

@@ -12,28 +12,28 @@ import typer
 
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
-from hourglass.cli.common.arguments import address_of
-from hourglass.cli.common.confirmation import Yes
+from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.refusals import invalid_config, unusable_key
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.keys.files import (
     KeyPair,
     KeystoreFormat,
     KeyType,
-    form_of,
-    key_in,
+    decrypt_keystore,
+    detect_format,
+    encrypt_keystore,
     new_key,
-    read_bare,
+    parse_unencrypted_key,
     read_key,
-    sealed,
     write_new,
 )
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import parse
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_open, read_sealed, text_in
+from hourglass.secrets.files import decode_secret_text, read_key_file, read_plaintext_secret
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 
 app = typer.Typer()
@@ -55,7 +55,7 @@ KindOption = Annotated[
         "transactions.",
     ),
 ]
-DEFAULT_FORM = {KeyType.bn254: KeystoreFormat.eip2335, KeyType.ecdsa: KeystoreFormat.ethereum}
+DEFAULT_FORMAT = {KeyType.bn254: KeystoreFormat.eip2335, KeyType.ecdsa: KeystoreFormat.ethereum}
 
 
 @app.command()
@@ -67,9 +67,12 @@ def new(
     output: Output = Format.table,
 ) -> None:
     """Generate a key and write it to a keystore: EIP-2335 for bn254, or Ethereum keystore v3 for ecdsa."""
-    key, form = new_key(kind), DEFAULT_FORM[kind]
-    write_new(keystore, sealed(key, form, _password(password_file, no_password, keystore, confirm=True)))
-    _show(keystore, form, key, output)
+    key, form = new_key(kind), DEFAULT_FORMAT[kind]
+    write_new(
+        keystore,
+        encrypt_keystore(key, form, _read_password(password_file, no_password, keystore, confirm=True)),
+    )
+    _print_public_key(keystore, form, key, output)
 
 
 @app.command(name="import")
@@ -100,14 +103,19 @@ def import_(
 ) -> None:
     """Import a key from another tool, and write a new keystore."""
     # Read the source only once, because it may be a pipe from a secrets manager.
-    data = read_sealed(source)
+    data = read_key_file(source)
     if data.lstrip(codecs.BOM_UTF8 + b" \t\r\n").startswith(b"{"):
-        _, key = key_in(source, data, lambda: _password(source_password_file, no_password, source), kind)
+        _, key = decrypt_keystore(
+            source, data, lambda: _read_password(source_password_file, no_password, source), kind
+        )
     else:
-        key = read_bare(source, text_in(source, data), kind or KeyType.bn254)
+        key = parse_unencrypted_key(source, decode_secret_text(source, data), kind or KeyType.bn254)
     form = KeystoreFormat.eip2335 if isinstance(key, SecretKey) else KeystoreFormat.ethereum
-    write_new(keystore, sealed(key, form, _password(password_file, no_password, keystore, confirm=True)))
-    _show(keystore, form, key, output)
+    write_new(
+        keystore,
+        encrypt_keystore(key, form, _read_password(password_file, no_password, keystore, confirm=True)),
+    )
+    _print_public_key(keystore, form, key, output)
 
 
 @app.command()
@@ -130,9 +138,12 @@ def export(
     output: Output = Format.table,
 ) -> None:
     """Export a key to a keystore in another format, for use with other tools. The key is never written unencrypted."""
-    _, key = read_key(keystore, lambda: _password(password_file, no_password, keystore))
-    write_new(target, sealed(key, form, _password(target_password_file, no_password, target, confirm=True)))
-    _show(target, form, key, output)
+    _, key = read_key(keystore, lambda: _read_password(password_file, no_password, keystore))
+    write_new(
+        target,
+        encrypt_keystore(key, form, _read_password(target_password_file, no_password, target, confirm=True)),
+    )
+    _print_public_key(target, form, key, output)
 
 
 @app.command(name="show")
@@ -143,8 +154,8 @@ def show_(
     output: Output = Format.table,
 ) -> None:
     """Show a keystore's public key in the encodings needed for registration. Never shows the private key."""
-    form, key = read_key(keystore, lambda: _password(password_file, no_password, keystore))
-    _show(keystore, form, key, output)
+    form, key = read_key(keystore, lambda: _read_password(password_file, no_password, keystore))
+    _print_public_key(keystore, form, key, output)
 
 
 @app.command(name="list")
@@ -160,7 +171,9 @@ def list_(
         files = sorted(path for path in folder.iterdir() if path.is_file())
     except OSError as error:
         raise unusable_key(f"{folder}: {error.strerror}.") from error
-    show(output, f"Keystores in {folder}", [row for path in files if (row := _listed(path)) is not None])
+    show(
+        output, f"Keystores in {folder}", [row for path in files if (row := _keystore_row(path)) is not None]
+    )
 
 
 @app.command()
@@ -194,11 +207,16 @@ def registration(
     output: Output = Format.table,
 ) -> None:
     """Print the key data, proof of possession and complete calldata for `KeyRegistrar.registerKey`."""
-    set_id = OperatorSetId(address_of(avs), operator_set)
-    registration_args = (address_of(registrar), ChainId(chain_id), address_of(operator), set_id)
+    set_id = OperatorSetId(parse_address_argument(avs), operator_set)
+    registration_args = (
+        parse_address_argument(registrar),
+        ChainId(chain_id),
+        parse_address_argument(operator),
+        set_id,
+    )
     match keystore, agent_config:
         case Path(), None:
-            _, key = read_key(keystore, lambda: _password(password_file, no_password, keystore))
+            _, key = read_key(keystore, lambda: _read_password(password_file, no_password, keystore))
             if isinstance(key, SecretKey):
                 key_registration = bn254_registration(
                     *registration_args, LocalBlsSigner(key, default_backend())
@@ -206,10 +224,10 @@ def registration(
             else:
                 key_registration = ecdsa_registration(*registration_args, key)
         case None, Path():
-            key_registration = asyncio.run(_with_key_of_agent(agent_config, kind, *registration_args))
+            key_registration = asyncio.run(_register_with_agent_key(agent_config, kind, *registration_args))
         case _:
             raise typer.BadParameter("use either a keystore or --agent-config")
-    show_one(
+    show_record(
         output,
         {
             "operator": str(key_registration.operator),
@@ -242,7 +260,7 @@ async def change(
     ] = None,
     password_file: PasswordFile = None,
     no_password: NoPassword = False,
-    yes: Yes = False,
+    yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Rotate an operator's BLS key in an operator set.
@@ -251,22 +269,22 @@ async def change(
     Ethereum. Each run performs the next possible step, and reports when to run the command again and when to give the
     node the new key.
     """
-    from hourglass.cli.keys.changing import change_key
+    from hourglass.cli.keys.changing import rotate_key
 
     def password(confirm: bool = False) -> str:
-        return _password(password_file, no_password, keystore, confirm)
+        return _read_password(password_file, no_password, keystore, confirm)
 
     if keystore.exists():
         _, key = read_key(keystore, password)
     else:
         key = new_key(KeyType.bn254)
-        write_new(keystore, sealed(key, KeystoreFormat.eip2335, password(confirm=True)))
+        write_new(keystore, encrypt_keystore(key, KeystoreFormat.eip2335, password(confirm=True)))
     if not isinstance(key, SecretKey):
         raise unusable_key(f"{keystore} has no BLS key.")
-    await change_key(context, key, operator_set, operator, yes, output)
+    await rotate_key(context, key, operator_set, operator, yes, output)
 
 
-async def _with_key_of_agent(
+async def _register_with_agent_key(
     path: Path, kind: KeyType, registrar: Address, chain_id: ChainId, operator: Address, set_id: OperatorSetId
 ) -> KeyRegistration:
     from agent.config import AgentConfig
@@ -284,12 +302,12 @@ async def _with_key_of_agent(
         return await asyncio.to_thread(register, registrar, chain_id, operator, set_id)
 
 
-def _password(file: Path | None, no_password: bool, keystore: Path, confirm: bool = False) -> str:
+def _read_password(file: Path | None, no_password: bool, keystore: Path, confirm: bool = False) -> str:
     """Read a password from a file, or prompt for it. The prompt names the keystore, as a command may need two
     passwords.
     """
     if file is not None:
-        if password := read_open(file):
+        if password := read_plaintext_secret(file):
             return password
         raise unusable_key(f"{file} is empty. For a keystore without a password use --no-password instead.")
     if no_password:
@@ -308,10 +326,10 @@ def _password(file: Path | None, no_password: bool, keystore: Path, confirm: boo
     return entered
 
 
-def _listed(path: Path) -> dict[str, Any] | None:
+def _keystore_row(path: Path) -> dict[str, Any] | None:
     try:
-        data = read_sealed(path)
-        form, keystore = form_of(data), parse(data)
+        data = read_key_file(path)
+        form, keystore = detect_format(data), parse(data)
     except ConfigError:
         return None
     key_field = {
@@ -326,7 +344,7 @@ def _listed(path: Path) -> dict[str, Any] | None:
     }
 
 
-def _show(path: Path, form: KeystoreFormat, key: KeyPair, output: Format) -> None:
+def _print_public_key(path: Path, form: KeystoreFormat, key: KeyPair, output: Format) -> None:
     fields = {"keystore": str(path), "form": form.value}
     if isinstance(key, SecretKey):
         public = key.public_key(default_backend())
@@ -340,4 +358,4 @@ def _show(path: Path, form: KeystoreFormat, key: KeyPair, output: Format) -> Non
             "address": str(key.address),
             "key data for KeyRegistrar (20 bytes)": "0x" + bytes(key.address).hex(),
         }
-    show_one(output, fields)
+    show_record(output, fields)

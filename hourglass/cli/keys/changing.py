@@ -12,19 +12,19 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.operator_keys import KeyChangeStep, OperatorKeys, OperatorKeyState, open_operator_keys
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.common.arguments import operator_set_of
+from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, clock, show_one
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.output import Format, format_timestamp, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import unusable_key
-from hourglass.cli.common.sending import sender_of
+from hourglass.cli.common.sending import create_sender
 
 DAY_S = 86_400
 
 
 @dataclass(frozen=True, slots=True)
-class KeyChange:
+class KeyRotation:
     """The rotation of an operator's BLS key in one operator set."""
 
     keys: OperatorKeys
@@ -33,21 +33,23 @@ class KeyChange:
     """The new BLS secret key."""
 
     @property
-    def point(self) -> G1Point:
+    def public_key(self) -> G1Point:
         """The new public key."""
         return self.new.public_key(default_backend()).g1
 
     async def calls(self, state: OperatorKeyState, step: KeyChangeStep) -> Sequence[CallContract]:
         """Return the contract calls that perform this step. Empty if the step needs no transaction."""
         if step is KeyChangeStep.LEAVE:
-            return [self.keys.leaving()]
+            return [self.keys.leave_call()]
         if step is not KeyChangeStep.EXCHANGE:
             return []
         keys, signer = self.keys, LocalBlsSigner(self.new, default_backend())
         registration_args = keys.registrar, keys.chain.chain_id, keys.operator, keys.operator_set
-        return await keys.exchanging(state, bn254_registration(*registration_args, signer), self.point)
+        return await keys.exchange_calls(
+            state, bn254_registration(*registration_args, signer), self.public_key
+        )
 
-    async def explained(self, step: KeyChangeStep) -> str:
+    async def describe_step(self, step: KeyChangeStep) -> str:
         """Describe a rotation step for the user, including which key the node should use."""
         head = await self.keys.chain.head()
         block_s = await measure_block_s(self.keys.chain, head)
@@ -60,8 +62,8 @@ class KeyChange:
                     "already started, which last a week at most, still use it."
                 )
             case KeyChangeStep.WAIT:
-                last = await self.keys.free_after(head)
-                estimated_time = clock(int(head.timestamp + (last - head.number) * block_s))
+                last = await self.keys.last_slashable_block(head)
+                estimated_time = format_timestamp(int(head.timestamp + (last - head.number) * block_s))
                 return (
                     f"Wait until block {last + 1}, about {estimated_time}, and run the command again. Keep the node "
                     "running with the old key."
@@ -79,21 +81,21 @@ class KeyChange:
     async def _is_in_table(self) -> bool:
         table = (await operator_set_state(self.machine, self.keys.operator_set)).table
         rows = () if table is None else table.operators
-        return any(getattr(row, "pubkey_g1", None) == self.point for row in rows)
+        return any(getattr(row, "pubkey_g1", None) == self.public_key for row in rows)
 
 
-async def change_key(
+async def rotate_key(
     context: Context, new: SecretKey, operator_set: str, operator: str | None, yes: bool, output: Format
 ) -> None:
     """Show the state of the key rotation, perform the next step, and describe the step that follows."""
     config, operator_address, machine = context.network, context.address(operator), await context.chain()
     (default_avs,) = await machine.view(machine.machine, machine.state_machine, "avs")
-    set_id = operator_set_of(operator_set, str(default_avs))
+    set_id = parse_operator_set(operator_set, str(default_avs))
     async with open_operator_keys(config.chain, operator_address, set_id) as keys:
-        change = KeyChange(keys, machine, new)
+        change = KeyRotation(keys, machine, new)
         state = await keys.read()
-        step = state.next_step(change.point)
-        if state.key != change.point and await keys.was_registered(change.point):
+        step = state.next_step(change.public_key)
+        if state.key != change.public_key and await keys.was_registered(change.public_key):
             raise unusable_key(
                 "The new key was registered before, and EigenLayer does not accept a key twice: generate another "
                 "key."
@@ -102,8 +104,8 @@ async def change_key(
             "operator": str(operator_address),
             "operator set": str(set_id),
             "registered key": "none" if state.key is None else "0x" + state.key.to_bytes().hex(),
-            "new key": "0x" + change.point.to_bytes().hex(),
-            "next": await change.explained(step),
+            "new key": "0x" + change.public_key.to_bytes().hex(),
+            "next": await change.describe_step(step),
         }
         calls = await change.calls(state, step)
         if calls and operator_address != context.account.address:
@@ -111,12 +113,12 @@ async def change_key(
             fields |= {f"call {number}": call_fields for number, call_fields in enumerate(printed_calls, 1)}
         elif calls:
             if output is Format.table:
-                show_one(output, fields)
+                show_record(output, fields)
                 fields = {}
             require_consent("Do this now?", yes)
-            sender = sender_of(keys.chain, config, context.account)
+            sender = create_sender(keys.chain, config, context.account)
             for number, call in enumerate(calls, 1):
-                await during(f"Sending transaction {number} of {len(calls)}", sender.send(call))
-            step = (await keys.read()).next_step(change.point)
-            fields |= {"done": True, "next": await change.explained(step)}
-        show_one(output, fields)
+                await await_with_progress(f"Sending transaction {number} of {len(calls)}", sender.send(call))
+            step = (await keys.read()).next_step(change.public_key)
+            fields |= {"done": True, "next": await change.describe_step(step)}
+        show_record(output, fields)

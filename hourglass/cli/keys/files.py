@@ -10,19 +10,19 @@ from hourglass.bls.curve import SUBGROUP_ORDER
 from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config, unusable_key
 from hourglass.errors import ConfigError
-from hourglass.keystores.bn254 import Bn254Keystore, kind_of, read_keystore, scalar_in, write_keystore
+from hourglass.keystores.bn254 import Bn254Keystore, kind_of, parse_scalar, read_keystore, write_keystore
 from hourglass.keystores.encryption import IV_BYTES, SALT_BYTES, parse
 from hourglass.keystores.ethereum import (
     is_ethereum_keystore,
+    parse_secret,
     read_ethereum_keystore,
-    secret_in,
     write_ethereum_keystore,
 )
-from hourglass.secrets.files import POSIX, read_sealed
-from hourglass.secrets.slow_keystores import opening
+from hourglass.secrets.files import POSIX, read_key_file
+from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.workflow.identifiers import WORD_BYTES
 
 KeyPair = SecretKey | Account
@@ -47,12 +47,12 @@ class KeystoreFormat(Enum):
     """A secp256k1 key in the Ethereum keystore v3 format."""
 
 
-KIND_OF = {
+KEY_TYPE_BY_FORMAT = {
     KeystoreFormat.eip2335: KeyType.bn254,
     KeystoreFormat.legacy: KeyType.bn254,
     KeystoreFormat.ethereum: KeyType.ecdsa,
 }
-BN254_FORM = {KeystoreFormat.eip2335: Bn254Keystore.EIP2335, KeystoreFormat.legacy: Bn254Keystore.LEGACY}
+BN254_FORMATS = {KeystoreFormat.eip2335: Bn254Keystore.EIP2335, KeystoreFormat.legacy: Bn254Keystore.LEGACY}
 
 
 def new_key(kind: KeyType) -> KeyPair:
@@ -67,7 +67,7 @@ def new_key(kind: KeyType) -> KeyPair:
             continue
 
 
-def form_of(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
+def detect_format(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
     """Detect a keystore's format. `kind` resolves ambiguous files that have no public key, as eigensdk-rs writes them.
 
     Raises ConfigError(KEY_UNUSABLE) if the data is not a keystore or holds another type of key.
@@ -78,9 +78,9 @@ def form_of(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
         form = KeystoreFormat.ethereum
     else:
         form = KeystoreFormat.eip2335 if kind_of(keystore) is Bn254Keystore.EIP2335 else KeystoreFormat.legacy
-    if kind not in (None, KIND_OF[form]):
+    if kind not in (None, KEY_TYPE_BY_FORMAT[form]):
         raise unusable_key(
-            f"The file holds a key of kind {KIND_OF[form].value}, not {kind.value}: omit --kind."
+            f"The file holds a key of kind {KEY_TYPE_BY_FORMAT[form].value}, not {kind.value}: omit --kind."
         )
     return form
 
@@ -90,10 +90,10 @@ def read_key(path: Path, password: Callable[[], str]) -> tuple[KeystoreFormat, K
 
     Raises ConfigError(KEY_UNUSABLE) with the file's name.
     """
-    return key_in(path, read_sealed(path), password)
+    return decrypt_keystore(path, read_key_file(path), password)
 
 
-def key_in(
+def decrypt_keystore(
     path: Path, data: bytes, password: Callable[[], str], kind: KeyType | None = None
 ) -> tuple[KeystoreFormat, KeyPair]:
     """Decrypt keystore data that was read from `path`, optionally requiring a key type.
@@ -101,9 +101,9 @@ def key_in(
     Raises ConfigError(KEY_UNUSABLE) with the file's name.
     """
     try:
-        form = form_of(data, kind)
+        form = detect_format(data, kind)
         given = password()
-        with opening(path):
+        with warn_if_slow(path):
             if form is KeystoreFormat.ethereum:
                 secret = read_ethereum_keystore(data, given)
                 return form, Account(address_of(secret), secret)
@@ -112,16 +112,16 @@ def key_in(
         raise ConfigError(error.reason, f"{path}: {error.detail}") from error
 
 
-def read_bare(path: Path, text: str, kind: KeyType) -> KeyPair:
+def parse_unencrypted_key(path: Path, text: str, kind: KeyType) -> KeyPair:
     """Parse an unencrypted key: 64 hexadecimal digits, with or without 0x, or a decimal number.
 
     Raises ConfigError(KEY_UNUSABLE), which names the file but never includes its content.
     """
     try:
         if kind is KeyType.ecdsa:
-            secret = secret_in(text)
+            secret = parse_secret(text)
             return Account(address_of(secret), secret)
-        if 0 < (scalar := scalar_in(text)) < SUBGROUP_ORDER:
+        if 0 < (scalar := parse_scalar(text)) < SUBGROUP_ORDER:
             return SecretKey(scalar)
     except (ValueError, OverflowError):
         pass
@@ -132,18 +132,18 @@ def read_bare(path: Path, text: str, kind: KeyType) -> KeyPair:
     )
 
 
-def sealed(key: KeyPair, form: KeystoreFormat, password: str) -> bytes:
+def encrypt_keystore(key: KeyPair, form: KeystoreFormat, password: str) -> bytes:
     """Encrypt the key as a keystore. Raises ConfigError(KEY_UNUSABLE) if the format is for another curve."""
     salt, iv = secrets.token_bytes(SALT_BYTES), secrets.token_bytes(IV_BYTES)
     match key, form:
         case SecretKey(), KeystoreFormat.eip2335 | KeystoreFormat.legacy:
-            with working("Encrypting the key"):
-                return write_keystore(key, password, salt, iv, default_backend(), kind=BN254_FORM[form])
+            with show_progress("Encrypting the key"):
+                return write_keystore(key, password, salt, iv, default_backend(), kind=BN254_FORMATS[form])
         case Account(secret=secret), KeystoreFormat.ethereum:
-            with working("Encrypting the key"):
+            with show_progress("Encrypting the key"):
                 return write_ethereum_keystore(secret, password, salt, iv)
         case _:
-            expected_type = KIND_OF[form].value
+            expected_type = KEY_TYPE_BY_FORMAT[form].value
             raise unusable_key(f"Format {form.value} is only for {expected_type} keys.")
 
 

@@ -14,20 +14,20 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from rich.markup import escape
 
-from hourglass.cli.common.screen import marked, out
+from hourglass.cli.common.screen import out, parse_markup
 from hourglass.project.workflow_files import load_workflow
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, LocalNode
 
-LOOK_S = 0.25
-NO_SET = "TableMissing"
+POLL_INTERVAL_S = 0.25
+MISSING_SET_RULE = "TableMissing"
 """The rule name under which `workflow validate` reports a missing operator set."""
-NO_SCHEDULE = "has no schedule"
+NO_SCHEDULE_ERROR = "has no schedule"
 
 
 @dataclass(slots=True)
-class CodeChanges:
+class ReloadWatcher:
     """Watches for hot reloads of the workflows that a local network serves."""
 
     network: "LocalNetwork"
@@ -42,10 +42,10 @@ class CodeChanges:
     """The consumer address of each phase at the last check, by workflow."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
     """The names of the operators that have loaded each version of the code."""
-    _refused: set[str] = field(default_factory=set)
+    _failed_versions: set[str] = field(default_factory=set)
     """Code versions whose load errors were already printed. Every operator logs the same errors."""
 
-    async def tell(self) -> None:
+    async def watch(self) -> None:
         """Follow the agents' logs and report reloads until cancelled."""
         for spec in self.served:
             phases = load_workflow(spec).compile().phases
@@ -56,7 +56,7 @@ class CodeChanges:
             for _, log in logs:
                 log.seek(0, os.SEEK_END)
             while True:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_INTERVAL_S)
                 for node, log in logs:
                     for record in _new_lines(log):
                         await self._handle(node, record)
@@ -66,10 +66,10 @@ class CodeChanges:
 
         match record:
             case {"event": event, "code": code, "detail": detail} if event == NOT_RELOADED:
-                if code not in self._refused:
-                    self._refused.add(code)
-                    _say(f"[red]{escape(_near(detail))}[/red]")
-                    _say("Operators keep running the previous code until that is fixed.")
+                if code not in self._failed_versions:
+                    self._failed_versions.add(code)
+                    _print_with_time(f"[red]{escape(_relative_paths(detail))}[/red]")
+                    _print_with_time("Operators keep running the previous code until that is fixed.")
             case {"event": event, "code": code, "files": files, "redefined": redefined} if event == RELOADED:
                 reloaded_by = self._running_versions.setdefault(code, set())
                 reloaded_by.add(node.name)
@@ -77,91 +77,101 @@ class CodeChanges:
                 if reloaded_by >= running:
                     # Forget this version, because a later edit may restore it.
                     del self._running_versions[code]
-                    self._refused.clear()
+                    self._failed_versions.clear()
                     await self._announce(files, redefined, len(reloaded_by))
 
     async def _announce(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
-        names = ", ".join(_near(path) for path in files)
-        _say(f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]")
+        names = ", ".join(_relative_paths(path) for path in files)
+        _print_with_time(
+            f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]"
+        )
         for spec in redefined:
             if spec not in self.schedules:
-                _say(
+                _print_with_time(
                     "The workflow's definition has changed, too, and operators serve only the new definition. "
                     "Register it:"
                 )
-                _tell_to_register(spec)
+                _print_register_command(spec)
         for spec in self.served:
             is_complete, consumers_changed = await self._review(spec)
             if not is_complete:
                 continue
             if spec in self.schedules:
                 await self._register(spec, spec in redefined)
-                await self._schedule(spec)
+                await self._sync_schedules(spec)
             elif consumers_changed and spec not in redefined:
-                _say("The workflow now delivers its results to another contract. Register the change:")
-                _tell_to_register(spec)
+                _print_with_time(
+                    "The workflow now delivers its results to another contract. Register the change:"
+                )
+                _print_register_command(spec)
 
     async def _review(self, spec: str) -> tuple[bool, bool]:
         """Validate the edited workflow and print the findings.
 
         Returns two flags: whether the network has all the required operator sets, and whether the consumers changed.
         """
-        from hourglass.workflow.code_review.rules import NAMES
+        from hourglass.workflow.code_review.rules import RULE_NAMES
 
-        _, stdout, _ = await self._ask("workflow", "validate", spec)
+        _, stdout, _ = await self._run_command("workflow", "validate", spec)
         report: dict[str, Any] = json.loads(stdout) if stdout else {"phases": [], "starts": 0}
         phases = report["phases"]
         findings = [finding for phase in phases for finding in phase["findings"]]
-        for text in dict.fromkeys(finding["text"] for finding in findings if finding["rule"] in NAMES):
-            _say(f"[yellow]![/yellow] {escape(text)}")
+        for text in dict.fromkeys(finding["text"] for finding in findings if finding["rule"] in RULE_NAMES):
+            _print_with_time(f"[yellow]![/yellow] {escape(text)}")
         phases_without_set = [
             phase["name"]
             for phase in phases
-            if any(finding["rule"] == NO_SET for finding in phase["findings"])
+            if any(finding["rule"] == MISSING_SET_RULE for finding in phase["findings"])
         ]
         if phases_without_set:
-            _say(
+            _print_with_time(
                 f"[red]✗[/red] This network lacks the operator set of {escape(', '.join(phases_without_set))}: restart "
                 "`hourglass dev`."
             )
         if report["starts"] and spec not in self.schedules:
-            _say(
+            _print_with_time(
                 "The workflow has schedules now. Restart `hourglass dev` to create them, or create them yourself:"
             )
-            out.print(f"  hourglass schedule create {quote(_near(spec))} --deposit 1", soft_wrap=True)
+            out.print(
+                f"  hourglass schedule create {quote(_relative_paths(spec))} --deposit 1", soft_wrap=True
+            )
         before, now = self._consumers[spec], [phase["consumer"] for phase in phases]
         self._consumers[spec] = now
         return not phases_without_set, bool(now) and now != before
 
     async def _register(self, spec: str, is_redefined: bool) -> None:
-        failed, stdout, stderr = await self._ask("workflow", "register", spec)
+        failed, stdout, stderr = await self._run_command("workflow", "register", spec)
         if failed:
-            _say(f"The new definition could not be registered: {escape(stderr)}")
+            _print_with_time(f"The new definition could not be registered: {escape(stderr)}")
             return
         created = json.loads(stdout)
         name = escape(created["workflow"])
         if is_redefined:
-            _say(f"{name} is now registered as version {created['version']}. New executions use it.")
+            _print_with_time(
+                f"{name} is now registered as version {created['version']}. New executions use it."
+            )
         elif created["gas used"]:
-            _say(f"The results of {name} now go to the contracts that the new code names.")
+            _print_with_time(f"The results of {name} now go to the contracts that the new code names.")
 
-    async def _schedule(self, spec: str) -> None:
+    async def _sync_schedules(self, spec: str) -> None:
         """Create the schedules that the edited workflow defines, and delete those that it no longer defines."""
         own_schedules = self.schedules[spec]
-        failed, stdout, stderr = await self._ask("schedule", "create", spec, "--deposit", self.deposit)
-        if failed and NO_SCHEDULE not in stderr:
-            _say(f"The workflow's schedules could not be changed: {escape(stderr)}")
+        failed, stdout, stderr = await self._run_command(
+            "schedule", "create", spec, "--deposit", self.deposit
+        )
+        if failed and NO_SCHEDULE_ERROR not in stderr:
+            _print_with_time(f"The workflow's schedules could not be changed: {escape(stderr)}")
             return
         created = {} if failed else {row["schedule"]: row for row in json.loads(stdout)}
         for schedule_address in own_schedules - created.keys():
-            await self._ask("schedule", "delete", schedule_address, as_json=False)
-            _say(f"Schedule {schedule_address} has ended: the new code does not have it.")
+            await self._run_command("schedule", "delete", schedule_address, as_json=False)
+            _print_with_time(f"Schedule {schedule_address} has ended: the new code does not have it.")
         for address in created.keys() - own_schedules:
-            _say(f"Schedule {address} is new. Every: {escape(created[address]['every'])}")
+            _print_with_time(f"Schedule {address} is new. Every: {escape(created[address]['every'])}")
         own_schedules.clear()
         own_schedules.update(created)
 
-    async def _ask(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
+    async def _run_command(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
         """Run a `hourglass` command in a subprocess, so that the edited files are loaded afresh.
 
         Returns a tuple of a failure flag, stdout and stderr.
@@ -189,14 +199,14 @@ def _new_lines(log: BinaryIO) -> Iterator[object]:
     log.seek(-len(line), os.SEEK_CUR)
 
 
-def _tell_to_register(spec: str) -> None:
-    out.print(f"  hourglass workflow register {quote(_near(spec))}", soft_wrap=True)
+def _print_register_command(spec: str) -> None:
+    out.print(f"  hourglass workflow register {quote(_relative_paths(spec))}", soft_wrap=True)
 
 
-def _near(text: str) -> str:
+def _relative_paths(text: str) -> str:
     """Make the paths in the text relative to the current folder."""
     return text.replace(f"{Path.cwd()}/", "")
 
 
-def _say(message: str) -> None:
-    out.print(marked(f"[dim]{datetime.now():%H:%M:%S}[/dim] {message}"), soft_wrap=True)
+def _print_with_time(message: str) -> None:
+    out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim] {message}"), soft_wrap=True)

@@ -14,21 +14,21 @@ from rich.live import Live
 from rich.markup import escape
 
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.screen import marked, out
-from hourglass.cli.common.signals import until_told_to_stop
-from hourglass.cli.executions.status import ask_aggregators
+from hourglass.cli.common.screen import out, parse_markup
+from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.cli.local.demo_progress import ExecutionProgress, progress_lines
 from hourglass.cli.local.dev import (
-    GRACE_S,
-    SCHEDULES_ETHER,
+    SCHEDULE_DEPOSIT_ETHER,
+    SHUTDOWN_GRACE_S,
     WEIGHTS,
-    feeds,
+    link_network_file,
     network_plan,
-    pointer_to,
-    refuse_a_second_network,
+    require_no_running_network,
+    serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.project.new import beginning, templates, write_project
+from hourglass.cli.project.new import complete_template_name, templates, write_project
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
@@ -43,14 +43,14 @@ if TYPE_CHECKING:
 
 PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
 """The replayed price series, which rises past 5,000 dollars."""
-BROKEN = """\
+FAULTY_WORKFLOW_SOURCE = """\
 import workflow
 from hourglass import Workflow
 from hourglass.testing.faulty_handlers import faulty
 
 broken = faulty(next(one for one in vars(workflow).values() if isinstance(one, Workflow)))
 """
-PACE = {"gather_any_s": 0.25}
+AGGREGATOR_TIMING = {"gather_any_s": 0.25}
 REFRESH_S = 0.2
 LINGER_S = 4.0
 """How long to wait for unfinished executions after the project's `story.py` script ends."""
@@ -58,16 +58,16 @@ LINGER_S = 4.0
 
 def demo(
     template: Annotated[
-        str, typer.Argument(help=f"One of {', '.join(templates())}.", autocompletion=beginning)
+        str, typer.Argument(help=f"One of {', '.join(templates())}.", autocompletion=complete_template_name)
     ] = "price-oracle",
 ) -> None:
     """Run an example service on a local network of five operators, one of them faulty.
 
     The example is the same project that `hourglass new --template` creates.
     """
-    refuse_a_second_network()
+    require_no_running_network()
     preload()
-    asyncio.run(until_told_to_stop(_demo(template), GRACE_S))
+    asyncio.run(run_until_signal(_demo(template), SHUTDOWN_GRACE_S))
 
 
 async def _demo(template: str) -> None:
@@ -75,64 +75,66 @@ async def _demo(template: str) -> None:
     with TemporaryDirectory(prefix="hourglass-") as name:
         folder = Path(name)
         write_project(folder / template, template)
-        project = LocalProject(folder / template, _say)
+        project = LocalProject(folder / template, _print_indented)
         code = ast.parse((folder / template / "workflow.py").read_text("utf-8"))
         out.print(f"{ast.get_docstring(code)}\n", style="bold")
         # Import after the first output, because the import takes almost a second.
         from hourglass.testing.local_network import start_local
 
         async with (
-            feeds(PRICES_CENTS) as feed_url,
+            serve_example_prices(PRICES_CENTS) as feed_url,
             start_local(
-                _plan(feed_url, folder / template, project.specs),
-                lambda message: out.print(marked(f"  [green]✓[/green] {escape(message)}")),
+                _plan_with_faulty_operator(feed_url, folder / template, project.specs),
+                lambda message: out.print(parse_markup(f"  [green]✓[/green] {escape(message)}")),
                 project.prepare,
             ) as network,
         ):
-            with pointer_to(network.network_file):
+            with link_network_file(network.network_file):
                 await _run(project, network)
     out.print(
-        marked(
+        parse_markup(
             f"\n[bold]Next:[/bold] hourglass new my-service --template {template}    creates your own copy"
         )
     )
 
 
-def _plan(feed_url: str, folder: Path, specs: tuple[str, ...]) -> "NetworkPlan":
+def _plan_with_faulty_operator(feed_url: str, folder: Path, specs: tuple[str, ...]) -> "NetworkPlan":
     """Build the network plan of `hourglass dev`, with faulty handlers for the last operator."""
-    (folder / "broken.py").write_text(BROKEN, "utf-8")
+    (folder / "broken.py").write_text(FAULTY_WORKFLOW_SOURCE, "utf-8")
     plan = network_plan(feed_url, specs, len(WEIGHTS), {})
     broken = replace(plan.operators[-1], workflows=(f"{folder / 'broken.py'}:broken",))
-    return replace(plan, operators=(*plan.operators[:-1], broken), pace=PACE)
+    return replace(plan, operators=(*plan.operators[:-1], broken), pace=AGGREGATOR_TIMING)
 
 
 async def _run(project: LocalProject, network: "LocalNetwork") -> None:
     from hourglass.chain.client import EvmChain
     from hourglass.cli.local.event_messages import print_events
-    from hourglass.cli.schedule.written import run_written
+    from hourglass.cli.schedule.written import start_declared_schedules
 
     config = load_network(network.network_file)
     workflow = load_workflow(project.specs[0])
-    await run_written(config, workflow, SCHEDULES_ETHER)
-    out.print(marked("  [green]✓[/green] the service is registered, and runs by itself\n"))
+    await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
+    out.print(parse_markup("  [green]✓[/green] the service is registered, and runs by itself\n"))
     async with EvmChain.connect(config.chain) as chain:
         display = ExecutionDisplay(EventLog(chain), config, workflow)
         with Live(console=out, auto_refresh=False, vertical_overflow="visible") as live:
             async with asyncio.TaskGroup() as group:
                 contracts = project.contracts(network)
                 events_task = group.create_task(
-                    print_events(config, [workflow.name], contracts, _say, display.executions.append)
+                    print_events(
+                        config, [workflow.name], contracts, _print_indented, display.executions.append
+                    )
                 )
                 display_task = group.create_task(display.draw(live, network.name_of))
-                await project.play(network)
-                await display.settled()
+                await project.play_story(network)
+                await display.wait_until_ended()
                 events_task.cancel()
                 display_task.cancel()
         for name in sorted(
             {network.name_of(address) for progress in display.seen.values() for address in progress.outvoted}
         ):
             message = "signed another value than the quorum; the phases completed without it."
-            out.print(marked(f"\n[red]{escape(name)}[/red] {message}"))
+            out.print(parse_markup(f"\n[red]{escape(name)}[/red] {message}"))
 
 
 @dataclass(slots=True)
@@ -152,13 +154,13 @@ class ExecutionDisplay:
             await self.log.read()
             for execution_id, state in self.log.executions().items():
                 if execution_id in self.executions and execution_id not in self._ended:
-                    await self._look(state)
+                    await self._refresh(state)
             live.update(
                 Group(*(progress_lines(progress, name_of) for progress in self.seen.values())), refresh=True
             )
             await asyncio.sleep(REFRESH_S)
 
-    async def settled(self) -> None:
+    async def wait_until_ended(self) -> None:
         """Wait up to `LINGER_S` for all executions to end. Some wait for events that never occur in the demo."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LINGER_S
@@ -166,13 +168,13 @@ class ExecutionDisplay:
             await asyncio.sleep(REFRESH_S)
         await asyncio.sleep(2 * REFRESH_S)
 
-    async def _look(self, state: ExecutionState) -> None:
+    async def _refresh(self, state: ExecutionState) -> None:
         execution = state.execution_id
         workflow = await self.log.workflow_of(state)
         rows = phase_rows(
             state, self.log.for_executions({execution}).events, workflow.definition, self.log.now
         )
-        aggregator_rows = await asyncio.to_thread(ask_aggregators, self.network, execution)
+        aggregator_rows = await asyncio.to_thread(fetch_phase_reports, self.network, execution)
         self.seen[execution] = ExecutionProgress(
             self.workflow.name, f"0x{execution.hex()}", rows, aggregator_rows, self.workflow.phases
         )
@@ -180,5 +182,5 @@ class ExecutionDisplay:
             self._ended.add(execution)
 
 
-def _say(message: str) -> None:
-    out.print(marked(f"  {message}"))
+def _print_indented(message: str) -> None:
+    out.print(parse_markup(f"  {message}"))

@@ -11,13 +11,13 @@ from rich.table import Table
 from rich.text import Text
 
 from hourglass.reasons import Reason
-from hourglass.records.status_answers import by_phase, progress
+from hourglass.records.status_answers import by_phase, describe_progress
 from hourglass.workflow.authored_phase import Phase
 
 WIDTH = 100
 BAR_WIDTH = 20
-LEVELS = "▁▂▃▄▅▆▇█"
-MISSED = "·"
+SPARKLINE_LEVELS = "▁▂▃▄▅▆▇█"
+MISSED_TICK_MARK = "·"
 SHOWN_TICKS = 20
 """The number of most recent ticks to display. A phase may have more ticks than fit on one line."""
 MARKS = {
@@ -45,7 +45,7 @@ class ExecutionProgress:
     @property
     def outvoted(self) -> set[str]:
         """The addresses of operators that signed a different value than the quorum."""
-        return {address for phase in self.known for address in _outvoted(phase)}
+        return {address for phase in self.known for address in _outvoted_operators(phase)}
 
 
 def progress_lines(execution: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
@@ -53,7 +53,9 @@ def progress_lines(execution: ExecutionProgress, name_of: Callable[[str], str]) 
     aggregator_rows = by_phase(execution.known)
     table = Table.grid(padding=(0, 1))
     for row in execution.rows:
-        table.add_row(*_line(row, aggregator_rows.get(row["phase"]), execution.phases[row["phase"]], name_of))
+        table.add_row(
+            *_phase_cells(row, aggregator_rows.get(row["phase"]), execution.phases[row["phase"]], name_of)
+        )
     return Panel(
         table,
         title=Text.assemble(f"{execution.name}  ", (f"{execution.id[:10]}…", "dim")),
@@ -62,7 +64,7 @@ def progress_lines(execution: ExecutionProgress, name_of: Callable[[str], str]) 
     )
 
 
-def _line(
+def _phase_cells(
     row: StatusRow, phase: StatusRow | None, definition: Phase[Any], name_of: Callable[[str], str]
 ) -> tuple[RenderableType, ...]:
     mark, colour = MARKS.get(row["status"], FAILED)
@@ -72,18 +74,18 @@ def _line(
     if phase is None:
         return prefix
     if row["status"] == "PENDING":
-        return *prefix, Text(progress(phase), style="dim")
-    dissenters = ", ".join(map(name_of, _outvoted(phase)))
+        return *prefix, Text(describe_progress(phase), style="dim")
+    dissenters = ", ".join(map(name_of, _outvoted_operators(phase)))
     dissent = Text(f"but {dissenters}" if dissenters else "", style="red")
-    return *prefix, _result(row, phase, definition), *_stake(phase), dissent
+    return *prefix, _result_cell(row, phase, definition), *_stake_cells(phase), dissent
 
 
-def _result(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Text:
+def _result_cell(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Text:
     ticks = phase.get("ticks")
     if ticks is None:
-        return Text(_value(row["result"], definition), style="bold")
+        return Text(_format_value(row["result"], definition), style="bold")
     values = {
-        tick_row["tick"]: None if tick_row["missed"] else _number(tick_row["value"])
+        tick_row["tick"]: None if tick_row["missed"] else _decode_int(tick_row["value"])
         for tick_row in ticks["known"]
     }
     shown = [values[tick] for tick in sorted(values)[-SHOWN_TICKS:]]
@@ -91,33 +93,35 @@ def _result(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Text:
     if not values_present:
         return Text("")
     line = "".join(
-        MISSED if value is None else _level(value, min(values_present), max(values_present))
+        MISSED_TICK_MARK
+        if value is None
+        else _sparkline_level(value, min(values_present), max(values_present))
         for value in shown
     )
     return Text.assemble((line, "cyan"), (f" {values_present[-1]:,}", "bold"))
 
 
-def _value(raw: str, definition: Phase[Any]) -> str:
+def _format_value(raw: str, definition: Phase[Any]) -> str:
     """Decode a hex-encoded result for display. Returns an empty string if there is no result yet."""
     value = definition.result_type.decode(bytes.fromhex(raw[2:])) if raw else ""
     return f"0x{value.hex()}" if isinstance(value, bytes) else str(value)
 
 
-def _level(value: int, low: int, high: int) -> str:
-    return LEVELS[(value - low) * (len(LEVELS) - 1) // max(1, high - low)]
+def _sparkline_level(value: int, low: int, high: int) -> str:
+    return SPARKLINE_LEVELS[(value - low) * (len(SPARKLINE_LEVELS) - 1) // max(1, high - low)]
 
 
-def _number(raw: str) -> int:
+def _decode_int(raw: str) -> int:
     return int.from_bytes(bytes.fromhex(raw[2:]), "big", signed=True)
 
 
-def _stake(phase: StatusRow) -> tuple[RenderableType, ...]:
+def _stake_cells(phase: StatusRow) -> tuple[RenderableType, ...]:
     total = int(phase["total_weights"][0])
     share = max((int(digest["signed_weights"][0]) for digest in phase["digests"]), default=0) * 100 / total
     return ProgressBar(total=100, completed=share, width=BAR_WIDTH), Text(f"{share:.0f} % signed")
 
 
-def _outvoted(phase: StatusRow) -> list[str]:
+def _outvoted_operators(phase: StatusRow) -> list[str]:
     return [
         operator["operator"] for operator in phase["operators"] if operator["reason"] == Reason.OUTVOTED.code
     ]

@@ -12,28 +12,28 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.common.arguments import assignments
+from hourglass.cli.common.arguments import parse_assignments
 from hourglass.cli.common.duration_options import duration_option
-from hourglass.cli.common.network import NEAR_BY, load_network
+from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
 from hourglass.cli.common.refusals import invalid_config, unknown_name
-from hourglass.cli.common.screen import err, marked, note, out
-from hourglass.cli.common.signals import until_told_to_stop
-from hourglass.cli.local.code_changes import CodeChanges
+from hourglass.cli.common.screen import err, out, parse_markup, print_note
+from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.forked_nodes import preload
 
 if TYPE_CHECKING:
-    from hourglass.testing.deployment import SetName
+    from hourglass.testing.deployment import OperatorSetRef
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
 
 WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
 """
-GRACE_S = 10.0
+SHUTDOWN_GRACE_S = 10.0
 """The time that a local network's nodes are given to shut down."""
 FEED_SEED = 7
-SCHEDULES_ETHER = "10"
+SCHEDULE_DEPOSIT_ETHER = "10"
 """The deposit of each schedule on a local network, in ether. Lasts for more than a day."""
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
@@ -112,9 +112,9 @@ def dev(
     Other commands run in this folder connect to the network automatically. In a project created by `hourglass new`, the
     command first deploys the project's contracts, and starts scheduled workflows immediately.
     """
-    refuse_a_second_network()
+    require_no_running_network()
     for option, port in (("--chain-port", chain_port), ("--bus-port", bus_port)):
-        _refuse_a_taken_port(option, port)
+        _require_free_port(option, port)
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
     from hourglass.cli.project.settings import find_project
@@ -124,11 +124,11 @@ def dev(
         for spec in workflow or ()
     )
     folder = find_project()
-    project = None if folder is None else LocalProject(folder, _say)
+    project = None if folder is None else LocalProject(folder, _print_with_time)
     if project is not None:
         served = served or project.specs
     served = served or (f"{EXAMPLES}/price_agreement/workflow.py:oracle",)
-    given, stakes = assignments(environment or ()), stakes_in(stake or (), operators)
+    given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
 
     def plan(feed_url: str) -> "NetworkPlan":
         resolved_plan = network_plan(feed_url, served, operators, given, stakes)
@@ -138,7 +138,7 @@ def dev(
         )
         return replace(resolved_plan, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
 
-    asyncio.run(until_told_to_stop(_dev(plan, served, project), GRACE_S))
+    asyncio.run(run_until_signal(_dev(plan, served, project), SHUTDOWN_GRACE_S))
 
 
 async def _dev(
@@ -146,54 +146,60 @@ async def _dev(
 ) -> None:
     from hourglass.testing.local_network import start_local
 
-    async with feeds() as feed_url:
+    async with serve_example_prices() as feed_url:
         resolved_plan = plan(feed_url)
-        note("Starting a local network …")
+        print_note("Starting a local network …")
         async with start_local(
             resolved_plan,
             lambda message: err.print(f"  {message}", style="dim"),
             None if project is None else project.prepare,
         ) as network:
-            with pointer_to(network.network_file):
-                _introduce(network, served)
-                schedules = await _run_schedules(network, served)
+            with link_network_file(network.network_file):
+                _print_network_summary(network, served)
+                schedules = await _create_schedules(network, served)
                 async with asyncio.TaskGroup() as group:
-                    group.create_task(_tell_effects(network, served, project))
-                    changes = CodeChanges(network, served, schedules, SCHEDULES_ETHER)
-                    group.create_task(changes.tell())
+                    group.create_task(_print_workflow_events(network, served, project))
+                    changes = ReloadWatcher(network, served, schedules, SCHEDULE_DEPOSIT_ETHER)
+                    group.create_task(changes.watch())
                     if project is not None:
-                        group.create_task(project.tell_changes(network))
-                        group.create_task(project.try_to_play(network))
+                        group.create_task(project.watch_contracts(network))
+                        group.create_task(project.try_play_story(network))
 
 
-async def _run_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> dict[str, set[str]]:
+async def _create_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> dict[str, set[str]]:
     """Create the schedules that the workflow files define, and return their addresses by workflow."""
-    from hourglass.cli.schedule.written import run_written
+    from hourglass.cli.schedule.written import start_declared_schedules
 
     schedules: dict[str, set[str]] = {}
     for spec in served:
         workflow = load_workflow(spec)
         if workflow.runs_by_itself:
             schedules[spec] = set()
-            for schedule in await run_written(load_network(network.network_file), workflow, SCHEDULES_ETHER):
+            for schedule in await start_declared_schedules(
+                load_network(network.network_file), workflow, SCHEDULE_DEPOSIT_ETHER
+            ):
                 schedules[spec].add(schedule["schedule"])
                 out.print(
-                    f"\n{workflow.name} runs {_moments(schedule['every'])}, by schedule {schedule['schedule']}."
+                    f"\n{workflow.name} runs {_describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
                 )
     return schedules
 
 
-def _moments(every: str) -> str:
+def _describe_timing(every: str) -> str:
     """Describe a schedule's timing as a phrase. `every` is the column of that name in `hourglass schedule list`."""
-    from hourglass.records.verdict_text import span
-    from hourglass.workflow.schedules import seconds_in
+    from hourglass.records.verdict_text import format_duration
+    from hourglass.workflow.schedules import parse_uint32_seconds
 
     if every.startswith(("event of ", "result of ")):
         return f"with each {every}"
-    return f"at '{every}' (UTC)" if " " in every else f"every {span(seconds_in(every, every))}"
+    return (
+        f"at '{every}' (UTC)"
+        if " " in every
+        else f"every {format_duration(parse_uint32_seconds(every, every))}"
+    )
 
 
-async def _tell_effects(
+async def _print_workflow_events(
     network: "LocalNetwork", served: tuple[str, ...], project: LocalProject | None
 ) -> None:
     """Print deliveries and failures of executions while the network runs."""
@@ -201,16 +207,16 @@ async def _tell_effects(
 
     contracts = {} if project is None else project.contracts(network)
     names = [load_workflow(spec).name for spec in served]
-    await print_events(load_network(network.network_file), names, contracts, _say)
+    await print_events(load_network(network.network_file), names, contracts, _print_with_time)
 
 
-def _say(message: str) -> None:
-    out.print(marked(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"))
+def _print_with_time(message: str) -> None:
+    out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"))
 
 
-def _introduce(network: "LocalNetwork", served: tuple[str, ...]) -> None:
+def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...]) -> None:
     running = "[bold green]The local network is running.[/bold green]"
-    out.print(marked(f"{running} Press Ctrl-C to stop it and remove its files.\n"))
+    out.print(parse_markup(f"{running} Press Ctrl-C to stop it and remove its files.\n"))
     out.print(f"  chain            {network.anvil.rpc_url} (id {network.anvil.chain_id})")
     out.print(f"  bus              {network.nats.url}")
     out.print(f"  state machine    {network.deployment.state_machine}")
@@ -246,7 +252,7 @@ def network_plan(
     workflows: tuple[str, ...],
     operators: int,
     environment: Mapping[str, str],
-    stakes: "Mapping[SetName, Sequence[int]] | None" = None,
+    stakes: "Mapping[OperatorSetRef, Sequence[int]] | None" = None,
 ) -> "NetworkPlan":
     """Build a network plan in which the operators have unequal stakes and each reads its own price feed.
 
@@ -265,7 +271,7 @@ def network_plan(
 
 
 def require_known_sets(
-    plan: "NetworkPlan", ecdsa_sets: "Iterable[SetName]", stakes: "Iterable[SetName]"
+    plan: "NetworkPlan", ecdsa_sets: "Iterable[OperatorSetRef]", stakes: "Iterable[OperatorSetRef]"
 ) -> None:
     """Raise ConfigError(UNKNOWN_NAME) if an option refers to an operator set that no workflow uses."""
     for option, set_names in (("--ecdsa-set", ecdsa_sets), ("--stake", stakes)):
@@ -273,9 +279,9 @@ def require_known_sets(
             raise unknown_name(f"{option} {unknown[0]}: no phase of these workflows uses that set.")
 
 
-def stakes_in(options: Iterable[str], operators: int) -> "dict[SetName, tuple[int, ...]]":
+def parse_stakes(options: Iterable[str], operators: int) -> "dict[OperatorSetRef, tuple[int, ...]]":
     """Parse the `--stake` options into stakes by operator set. Raises ConfigError."""
-    stakes_by_set: dict[SetName, tuple[int, ...]] = {}
+    stakes_by_set: dict[OperatorSetRef, tuple[int, ...]] = {}
     for option in options:
         set_id, _, stake_list = option.partition("=")
         numbers = stake_list.split(",")
@@ -291,7 +297,7 @@ def stakes_in(options: Iterable[str], operators: int) -> "dict[SetName, tuple[in
     return stakes_by_set
 
 
-def operator_sets_of(workflows: Iterable[str]) -> "tuple[SetName, ...]":
+def operator_sets_of(workflows: Iterable[str]) -> "tuple[OperatorSetRef, ...]":
     """Return all operator sets that these workflows use."""
     from hourglass.workflow.identifiers import OperatorSetId
 
@@ -306,7 +312,7 @@ def operator_sets_of(workflows: Iterable[str]) -> "tuple[SetName, ...]":
 
 
 @asynccontextmanager
-async def feeds(series: Sequence[int] | None = None) -> AsyncIterator[str]:
+async def serve_example_prices(series: Sequence[int] | None = None) -> AsyncIterator[str]:
     """Serve a replayed price series, in cents, for the example workflows. Yields the server's URL."""
     from hourglass.testing.price_feed import SERIES_CENTS, serve_prices
 
@@ -314,9 +320,9 @@ async def feeds(series: Sequence[int] | None = None) -> AsyncIterator[str]:
         yield url
 
 
-def refuse_a_second_network() -> None:
+def require_no_running_network() -> None:
     """Raise ConfigError(INVALID_CONFIG) if a local network is already running from this folder."""
-    pointer = Path.cwd() / NEAR_BY
+    pointer = Path.cwd() / DEFAULT_NETWORK_FILE
     if pointer.exists():
         raise invalid_config(
             f"{pointer} exists: another local network runs from this folder. Stop it, or use another folder. If it "
@@ -324,7 +330,7 @@ def refuse_a_second_network() -> None:
         )
 
 
-def _refuse_a_taken_port(option: str, port: int | None) -> None:
+def _require_free_port(option: str, port: int | None) -> None:
     if port is None:
         return
     with socket.socket() as probe:
@@ -339,16 +345,16 @@ def _refuse_a_taken_port(option: str, port: int | None) -> None:
 
 
 @contextmanager
-def pointer_to(network_file: Path) -> Iterator[None]:
+def link_network_file(network_file: Path) -> Iterator[None]:
     """Symlink the network file into the current folder while the network runs, so that other commands find it."""
-    pointer = Path.cwd() / NEAR_BY
+    pointer = Path.cwd() / DEFAULT_NETWORK_FILE
     pointer.parent.mkdir(exist_ok=True)
     if pointer.is_symlink() and not pointer.exists():
         pointer.unlink()
     try:
         pointer.symlink_to(network_file)
     except FileExistsError:
-        refuse_a_second_network()
+        require_no_running_network()
         raise
     try:
         yield

@@ -12,8 +12,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import readable
-from hourglass.cli.executions.delivery_states import ask_of_deliveries
+from hourglass.cli.common.output import format_result
+from hourglass.cli.executions.delivery_states import fetch_delivery_reports
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
@@ -35,10 +35,10 @@ class EventMessages:
     _consumers: dict[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
     _results: dict[tuple[ExecutionId, PhaseIndex], bytes] = field(default_factory=dict)
     """Phase results that have not been delivered yet."""
-    _refused: set[tuple[ExecutionId, PhaseIndex, str]] = field(default_factory=set)
+    _reported_failures: set[tuple[ExecutionId, PhaseIndex, str]] = field(default_factory=set)
     """Delivery failures that were already reported."""
 
-    def start(self, execution: ExecutionId, workflow_id: WorkflowId, workflow: WorkflowDefinition) -> None:
+    def track(self, execution: ExecutionId, workflow_id: WorkflowId, workflow: WorkflowDefinition) -> None:
         """Start tracking an execution, if its workflow is one of those to report."""
         if workflow.name in self.workflows:
             self._running[execution] = workflow_id, workflow
@@ -48,7 +48,7 @@ class EventMessages:
         """The executions that have an undelivered result."""
         return frozenset(execution for execution, _ in self._results)
 
-    def told(self, event: Any) -> str | None:
+    def message_for(self, event: Any) -> str | None:
         """Process a chain event, and return a message for the user, or None if there is nothing to report."""
         if isinstance(event, ConsumerSet):
             self._consumers[event.workflow_id, event.phase_index] = event.consumer
@@ -61,26 +61,32 @@ class EventMessages:
                 self._results[event.execution_id, event.phase_index] = event.result
             case Delivered():
                 raw = self._results.pop((event.execution_id, event.phase_index), None)
-                value = "its result" if raw is None else readable(raw.hex())
+                value = "its result" if raw is None else format_result(raw.hex())
                 phase = workflow.phases[event.phase_index].name
-                message = f"{workflow.name}: {self._called(event.consumer)} has acted on `{phase}`: {value}"
+                message = (
+                    f"{workflow.name}: {self._contract_name(event.consumer)} has acted on `{phase}`: {value}"
+                )
                 return f"[green]✓[/green] {escape(message)}"
             case WorkflowFailed():
                 return f"[red]✗[/red] {escape(workflow.name)} failed: hourglass why 0x{event.execution_id.hex()[:8]}"
         return None
 
-    def refusal(self, execution: ExecutionId, phase: PhaseIndex, error: str) -> str | None:
+    def delivery_failure_message(self, execution: ExecutionId, phase: PhaseIndex, error: str) -> str | None:
         """Return a message for a failed delivery, or None if the same error was already reported."""
-        if not error or (execution, phase, error) in self._refused or (execution, phase) not in self._results:
+        if (
+            not error
+            or (execution, phase, error) in self._reported_failures
+            or (execution, phase) not in self._results
+        ):
             return None
-        self._refused.add((execution, phase, error))
+        self._reported_failures.add((execution, phase, error))
         workflow_id, workflow = self._running[execution]
         consumer = self._consumers[workflow_id, phase]
-        consumer_name = "its consumer" if consumer is None else self._called(consumer.account)
+        consumer_name = "its consumer" if consumer is None else self._contract_name(consumer.account)
         message = f"{workflow.name}: {consumer_name} refuses `{workflow.phases[phase].name}`: {error}"
         return f"[red]✗[/red] {escape(message)}"
 
-    def _called(self, contract: Address) -> str:
+    def _contract_name(self, contract: Address) -> str:
         return self.contracts.get(contract, str(contract))
 
 
@@ -102,24 +108,26 @@ async def print_events(
         async with aclosing(events):
             async for item in events:
                 if isinstance(item, HeadAdvanced):
-                    await _tell_refusals(messages, network, print_message)
+                    await _print_delivery_failures(messages, network, print_message)
                     continue
                 if isinstance(item, Reorged):
                     continue
                 if isinstance(item.event, WorkflowExecutionStarted):
                     workflow = await chain.workflow(item.event.workflow_id)
                     if workflow is not None:
-                        messages.start(item.event.execution_id, workflow.workflow_id, workflow.definition)
+                        messages.track(item.event.execution_id, workflow.workflow_id, workflow.definition)
                         on_started(item.event.execution_id)
-                elif message := messages.told(item.event):
+                elif message := messages.message_for(item.event):
                     print_message(message)
 
 
-async def _tell_refusals(
+async def _print_delivery_failures(
     messages: EventMessages, network: NetworkConfig, print_message: Callable[[str], None]
 ) -> None:
     """Query the aggregators for failed deliveries, and print each new failure."""
     for execution in messages.undelivered:
-        for delivery in await asyncio.to_thread(ask_of_deliveries, network, execution):
-            if message := messages.refusal(execution, PhaseIndex(delivery["phase"]), delivery["error"]):
+        for delivery in await asyncio.to_thread(fetch_delivery_reports, network, execution):
+            if message := messages.delivery_failure_message(
+                execution, PhaseIndex(delivery["phase"]), delivery["error"]
+            ):
                 print_message(message)

@@ -11,17 +11,17 @@ from rich.markup import escape
 
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import PROJECT, read_addresses
-from hourglass.project.workflow_files import load_file, mistake_in
+from hourglass.project.workflow_files import describe_import_error, load_file
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork
     from hourglass.workflow.identifiers import Address
 
-STORY = "story.py"
-SOURCES = ("contracts", "src", "out")
+STORY_FILE = "story.py"
+CONTRACT_FOLDERS = ("contracts", "src", "out")
 """The folders that hold a Foundry project's Solidity sources and build output."""
-LOOK_S = 1.0
+POLL_INTERVAL_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,33 +46,37 @@ class LocalProject:
 
         for contract in await deploy_locally(self.folder, network):
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
-        await self._tell("prepare", network)
+        await self._run_story_hook("prepare", network)
 
-    async def play(self, network: "LocalNetwork") -> None:
-        """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
-        await self._tell("play", network)
+    async def play_story(self, network: "LocalNetwork") -> None:
+        """Run `play_story` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
+        await self._run_story_hook("play", network)
 
-    async def try_to_play(self, network: "LocalNetwork") -> None:
-        """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
+    async def try_play_story(self, network: "LocalNetwork") -> None:
+        """Run `play_story` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
         try:
-            await self.play(network)
+            await self.play_story(network)
         except HourglassError as error:
             self.say(f"[red]✗[/red] {escape(str(error))}")
 
-    async def tell_changes(self, network: "LocalNetwork") -> None:
+    async def watch_contracts(self, network: "LocalNetwork") -> None:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
         from hourglass.cli.project.changes import changed_contracts
 
         chain_id, deployment = network.anvil.chain_id, network.deployment
-        sources, last_modified, reported = self._modified("*.sol"), self._modified(), set[str]()
+        sources, last_modified, reported = (
+            self._modification_times("*.sol"),
+            self._modification_times(),
+            set[str](),
+        )
         while True:
-            await asyncio.sleep(LOOK_S)
-            if (modified := self._modified()) == last_modified:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            if (modified := self._modification_times()) == last_modified:
                 continue
             last_modified = modified
-            for path in dict(self._modified("*.sol") - sources):
+            for path in dict(self._modification_times("*.sol") - sources):
                 self.say(f"{escape(path)} has changed: run `forge build`, and restart `hourglass dev`.")
-            sources = self._modified("*.sol")
+            sources = self._modification_times("*.sol")
             with suppress(HourglassError, OSError, ValueError):  # a file may be only partly written
                 changed = changed_contracts(
                     self.folder, chain_id, deployment.admin.address, deployment.deliveries
@@ -81,9 +85,9 @@ class LocalProject:
                     reported.add(name)
                     self.say(f"{escape(name)} has changed since it was deployed: restart `hourglass dev`.")
 
-    def _modified(self, pattern: str = "*") -> set[tuple[str, int]]:
+    def _modification_times(self, pattern: str = "*") -> set[tuple[str, int]]:
         """Return the path and modification time of the project's settings, Solidity sources and build artifacts."""
-        files = [path for folder in SOURCES for path in (self.folder / folder).rglob(pattern)]
+        files = [path for folder in CONTRACT_FOLDERS for path in (self.folder / folder).rglob(pattern)]
         paths = [self.folder / PROJECT, *files] if pattern == "*" else files
         return {
             (str(path.relative_to(self.folder)), path.stat().st_mtime_ns) for path in paths if path.is_file()
@@ -94,10 +98,10 @@ class LocalProject:
         known = read_addresses(self.folder, network.anvil.chain_id)
         return {address: name for name, address in known.items()}
 
-    async def _tell(self, hook_name: str, network: "LocalNetwork") -> None:
+    async def _run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
         from hourglass.testing.story import LocalChain
 
-        path = self.folder / STORY
+        path = self.folder / STORY_FILE
         if not path.is_file() or (hook := getattr(load_file(path), hook_name, None)) is None:
             return
         try:
@@ -105,4 +109,4 @@ class LocalProject:
         except HourglassError:
             raise
         except Exception as error:
-            raise ConfigError(Reason.STORY_FAILED, mistake_in(str(path), error)) from error
+            raise ConfigError(Reason.STORY_FAILED, describe_import_error(str(path), error)) from error

@@ -13,7 +13,7 @@ from agent.node_io import Connections
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
 from agent.remote_deliveries import WatchedChains
-from agent.self_check.watch import keep_looking
+from agent.self_check.watch import run_self_checks
 from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
@@ -21,10 +21,10 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.signals import Stop, run_node, say_ready
+from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.workflow.identifiers import ChainId
 
@@ -40,11 +40,11 @@ def run(config: ConfigFile = None) -> None:
     it finishes in-flight work for up to `stop_grace_s`; a second signal stops it immediately. Never run two agents with
     the same key.
     """
-    stop = Stop()
+    stop = ShutdownRequest()
     run_node(_run(config, stop), stop)
 
 
-async def _run(path: Path | None, stop: Stop) -> None:
+async def _run(path: Path | None, stop: ShutdownRequest) -> None:
     config = prepare_node(path, AgentConfig)
     files = CodeFiles(config.reload)
     async with (
@@ -64,15 +64,15 @@ async def _run(path: Path | None, stop: Stop) -> None:
         initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None
         remotes = {
             ChainId(destination.chain_id): await stack.enter_async_context(
-                open_remote(destination.settings())
+                open_remote_deliveries(destination.settings())
             )
             for destination in config.chains
         }
 
         def ready(node: AgentNode) -> None:
             stop.grace_s = config.stop_grace_s
-            say_ready(node.port)
-            node.group.create_task(keep_looking(chain, config, node))
+            print_ready(node.port)
+            node.group.create_task(run_self_checks(chain, config, node))
 
         watched = WatchedChains(deliveries, remotes)
         connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators)

@@ -20,15 +20,15 @@ from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.confirmation import Yes
+from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output
-from hourglass.cli.common.signals import Stop, run_node, say_ready
+from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.delivery.extension import OtherChain
+from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.workflow.identifiers import Address
@@ -44,7 +44,7 @@ def run(config: ConfigFile = None) -> None:
     certificates. It keeps no persistent state. It prints `ready <port>` with the port of its status API. On shutdown,
     it waits up to `stop_grace_s` for pending transactions; a second signal stops it immediately.
     """
-    stop = Stop()
+    stop = ShutdownRequest()
     run_node(_run(config, stop), stop)
 
 
@@ -67,7 +67,7 @@ async def change_account(
             "--password-file", help="File that contains the password of the new account's keystore."
         ),
     ] = None,
-    yes: Yes = False,
+    yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Move an aggregator to a new account. Run this command twice.
@@ -84,13 +84,13 @@ async def change_account(
     await change(context, present, new, yes, output)
 
 
-async def _run(path: Path | None, stop: Stop) -> None:
+async def _run(path: Path | None, stop: ShutdownRequest) -> None:
     config = prepare_node(path, AggregatorConfig)
     account = await open_account(config.key)
     async with (
         EvmChain.connect(config.chain) as chain,
         NatsBus.connect(config.bus) as bus,
-        _other_chains(config, account) as other_chains,
+        _open_destination_chains(config, account) as other_chains,
     ):
         await chain.require_table_source()
         mailbox = await open_mailbox(chain, config.chain)
@@ -99,7 +99,7 @@ async def _run(path: Path | None, stop: Stop) -> None:
 
         def ready(node: AggregatorNode) -> None:
             stop.grace_s = config.stop_grace_s
-            say_ready(node.port or 0)
+            print_ready(node.port or 0)
 
         initiators = EvmInitiators(chain, deliveries, schedules)
         reports = await open_reports(chain, config.chain)
@@ -124,15 +124,15 @@ async def _run(path: Path | None, stop: Stop) -> None:
 
 
 @asynccontextmanager
-async def _other_chains(
+async def _open_destination_chains(
     config: AggregatorConfig, account: SigningAccount
-) -> AsyncIterator[tuple[OtherChain, ...]]:
+) -> AsyncIterator[tuple[DestinationChain, ...]]:
     """Open the configured destination chains. They do not have to be reachable yet."""
     async with AsyncExitStack() as stack:
         destinations = []
         for destination in config.chains:
             settings = destination.settings()
-            deliveries = await stack.enter_async_context(open_remote(settings))
+            deliveries = await stack.enter_async_context(open_remote_deliveries(settings))
             paying_account = account if destination.key is None else await open_account(destination.key)
             # Reserve at least half of the budget for executions that workflow creators started.
             unsponsored_budget = min(
@@ -142,5 +142,5 @@ async def _other_chains(
             sender = TransactionSender.from_config(
                 deliveries.chain, paying_account, settings, unsponsored_budget
             )
-            destinations.append(OtherChain(deliveries, sender))
+            destinations.append(DestinationChain(deliveries, sender))
         yield tuple(destinations)

@@ -8,21 +8,21 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, show_one
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.output import Format, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import invalid_config, unusable_key
-from hourglass.cli.common.sending import Payer, sender_of
+from hourglass.cli.common.sending import Payer, create_sender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-ADMIN = bytes(WORD_BYTES)
+ADMIN_ROLE = bytes(WORD_BYTES)
 """The state machine's `DEFAULT_ADMIN_ROLE`, which is 32 zero bytes."""
-LISTED = (
+NEXT_STEP_AFTER_LISTING = (
     "Admit the new account to the bus with `hourglass bus init`. Set the new account's key and bus.nk in "
     "aggregator.yaml. Then stop the aggregator, and run this command again."
 )
-MOVED = "Start the aggregator with the new account."
+NEXT_STEP_AFTER_MOVE = "Start the aggregator with the new account."
 
 
 async def change_account(
@@ -38,26 +38,30 @@ async def change_account(
     shown: dict[str, Any] = {"former account": str(former.address), "new account": str(new)}
     if new not in listed:
         require_consent(f"List {new} as an aggregator?", yes)
-        missing = await _set_list(admin, [*listed, new])
-        show_one(output, shown | ({"next": LISTED} | missing))
+        missing = await _set_aggregators(admin, [*listed, new])
+        show_record(output, shown | ({"next": NEXT_STEP_AFTER_LISTING} | missing))
         return
     require_consent(
         f"Is the aggregator stopped? All ether and fee credit of {former.address} will be sent to {new}, and the "
         "old account will be removed from the list.",
         yes,
     )
-    moved = await _move_money(admin, former, new)
+    moved = await _transfer_funds(admin, former, new)
     missing = {}
     if former.address in listed:
-        missing = await _set_list(admin, [address for address in listed if address != former.address])
-    show_one(output, shown | {"ether moved": f"{moved / 10**18:g}"} | ({"next": MOVED} | missing))
+        missing = await _set_aggregators(admin, [address for address in listed if address != former.address])
+    show_record(
+        output, shown | {"ether moved": f"{moved / 10**18:g}"} | ({"next": NEXT_STEP_AFTER_MOVE} | missing)
+    )
 
 
-async def _set_list(admin: Payer, aggregators: Sequence[Address]) -> dict[str, Any]:
+async def _set_aggregators(admin: Payer, aggregators: Sequence[Address]) -> dict[str, Any]:
     """Set the state machine's aggregator list. If the account is not an admin, return the call for an admin."""
     chain = admin.chain
     call = chain.machine.call("setAggregators", [str(address) for address in aggregators])
-    (is_admin,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))
+    (is_admin,) = await chain.view(
+        chain.machine, chain.state_machine, "hasRole", ADMIN_ROLE, str(admin.address)
+    )
     if not is_admin:
         instruction = "Ask the state machine's admin to send this call, then run the command again."
         return {"next": instruction, "to": str(chain.state_machine), "data": "0x" + call.hex()}
@@ -65,14 +69,14 @@ async def _set_list(admin: Payer, aggregators: Sequence[Address]) -> dict[str, A
     block = await chain.block(receipt.block)
     assert block is not None
     return_data = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
-    (actual,) = chain.machine.answer("aggregators", return_data)
+    (actual,) = chain.machine.decode_result("aggregators", return_data)
     if tuple(actual) != tuple(aggregators):
         detail = f"After the update, the state machine lists {', '.join(map(str, actual))} in block {receipt.block}."
         raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {}
 
 
-async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int:
+async def _transfer_funds(admin: Payer, former: SigningAccount, new: Address) -> int:
     """Transfer the fee credit and ether to the new account, and return the ether moved in wei.
 
     Raises ConfigError if the old account has pending transactions.
@@ -80,12 +84,12 @@ async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int
     chain, address = admin.chain, former.address
     if await chain.next_nonce(address) != await chain.mined_nonce(address):
         raise invalid_config(f"{address} has pending transactions: wait until they are mined.")
-    sender = sender_of(chain, admin.network, former)
+    sender = create_sender(chain, admin.network, former)
     vault = await FeeVault.find(chain)
     if vault is not None:
         for token in await vault.tokens():
             if await vault.credit(token, address):
-                await during("Paying out credit", sender.send(vault.withdraw(token, new)))
+                await await_with_progress("Paying out credit", sender.send(vault.withdraw(token, new)))
     quote = await chain.fees()
     if not (balance := await chain.balance(address)):
         return 0
@@ -96,5 +100,5 @@ async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int
     gas_reserve = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
     if (left := balance - gas_reserve) <= 0:
         return 0
-    await during("Moving the ether", sender.send(CallContract(new, b"", left)))
+    await await_with_progress("Moving the ether", sender.send(CallContract(new, b"", left)))
     return left

@@ -10,16 +10,16 @@ import typer
 
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.config.loading import check_settings, given_to_node
-from hourglass.cli.config.models import NodeType, model_of
-from hourglass.monitoring.alerts.alert_group import Alert, Notice, body
+from hourglass.cli.config.loading import check_settings, read_raw_node_settings
+from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.monitoring.alerts.alert_group import Alert, Notification, webhook_payload
 from hourglass.monitoring.alerts.webhook import Webhook
 
 app = typer.Typer()
 
 
 @app.command(name="test")
-async def try_out(
+async def send_test_alert(
     node: Annotated[
         NodeType, typer.Argument(help="Node type: `agent` or `aggregator`.")
     ] = NodeType.aggregator,
@@ -30,24 +30,24 @@ async def try_out(
     The alert is a warning named HourglassTest. Exits with 3 if the webhook is unreachable, and with 2 if it rejects the
     alert.
     """
-    model: Any = model_of(node)
-    settings = check_settings(given_to_node(config, model, os.environ), model)
+    model: Any = load_settings_model(node)
+    settings = check_settings(read_raw_node_settings(config, model, os.environ), model)
     alerts_config = getattr(settings, "alerts", None)
     if alerts_config is None:
         raise invalid_config("`alerts` is not configured.")
     webhook = Webhook.from_config(alerts_config)
-    for notice in _trial(node, time.time()):
-        await webhook.post(body(notice))
+    for notice in _test_notices(node, time.time()):
+        await webhook.post(webhook_payload(notice))
     typer.echo(f"{webhook.host} accepted the test alert and its resolution.")
 
 
-def _trial(node: NodeType, now: float) -> Iterator[Notice]:
+def _test_notices(node: NodeType, now: float) -> Iterator[Notification]:
     """Yield the two notifications of a test alert: firing, then resolved."""
     labels = {"alertname": "HourglassTest", "severity": "warning", "instance": node.value}
     texts = {
         "summary": f"This is a test of the alerts of an {node.value}.",
         "description": "Nothing is wrong. No action is needed.",
     }
-    alert, key = Alert(labels, texts, since=now, held_at=now, fired_at=now), frozenset(labels.items())
-    yield Notice({key: alert}, {})
-    yield Notice({}, {key: replace(alert, over_at=now)})
+    alert, key = Alert(labels, texts, since=now, last_true_at=now, fired_at=now), frozenset(labels.items())
+    yield Notification({key: alert}, {})
+    yield Notification({}, {key: replace(alert, resolved_at=now)})

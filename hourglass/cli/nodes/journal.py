@@ -5,15 +5,15 @@ from typing import Annotated
 
 import typer
 
-from agent.journal.interchange import decode_journal, encode_journal, merge, page_of
+from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
-from hourglass.cli.common.arguments import address_of, read_file
-from hourglass.cli.common.output import Format, Output, clock, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.arguments import parse_address_argument, read_file
+from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.keys.files import write_new
 
-SQLITE = b"SQLite format 3\0"
+SQLITE_HEADER = b"SQLite format 3\0"
 """The SQLite file header, with which every journal starts."""
 
 app = typer.Typer()
@@ -28,17 +28,17 @@ OperatorOption = Annotated[str, typer.Option("--operator", help="The operator's 
 @app.command(name="show")
 def show_(journal: JournalPath, output: Output = Format.table) -> None:
     """Show the number of signatures in a journal, and the time from which its history is complete."""
-    _require_there(journal)
+    _require_journal(journal)
     with Journal.open(journal) as opened:
-        with working("Reading the journal"):
+        with show_progress("Reading the journal"):
             attested, observed = opened.size()
-        show_one(
+        show_record(
             output,
             {
                 "attestations": attested,
                 "observations": observed,
-                "in use until": "never" if opened.alive is None else clock(opened.alive),
-                "vouches from": clock(opened.watermark),
+                "in use until": "never" if opened.alive is None else format_timestamp(opened.alive),
+                "vouches from": format_timestamp(opened.watermark),
             },
         )
 
@@ -50,11 +50,11 @@ def export(journal: JournalPath, file: InterchangeFile, operator: OperatorOption
     The file reveals what the operator signed, so protect it like the journal. After the move, never start an agent with
     the old journal again.
     """
-    _require_there(journal)
-    owner = address_of(operator)
-    with working("Reading the journal"), Journal.open(journal) as opened:
+    _require_journal(journal)
+    owner = parse_address_argument(operator)
+    with show_progress("Reading the journal"), Journal.open(journal) as opened:
         opened.check_owner(owner)
-        write_new(file, encode_journal(page_of(owner, opened, *opened.everything())))
+        write_new(file, encode_journal(journal_contents(owner, opened, *opened.iter_contents())))
 
 
 @app.command(name="import")
@@ -67,14 +67,19 @@ def import_(journal: JournalPath, file: InterchangeFile, output: Output = Format
     page = read_file(file, decode_journal, "an interchange file from `hourglass journal export`")
     with Journal.open(journal) as opened:
         opened.check_owner(page.operator)
-        with working("Adding the file's signatures"):
+        with show_progress("Adding the file's signatures"):
             added = merge(page, opened)
-        show_one(
-            output, {"operator": str(page.operator), "added": added, "vouches from": clock(opened.watermark)}
+        show_record(
+            output,
+            {
+                "operator": str(page.operator),
+                "added": added,
+                "vouches from": format_timestamp(opened.watermark),
+            },
         )
 
 
-def _require_there(journal: Path) -> None:
+def _require_journal(journal: Path) -> None:
     """Raise ConfigError unless the path is an existing SQLite file.
 
     Opening a missing journal would create an empty one, which would look like an operator that has signed nothing.
@@ -82,5 +87,5 @@ def _require_there(journal: Path) -> None:
     if not journal.exists():
         raise invalid_config(f"There is no journal at {journal}.")
     with journal.open("rb") as opened:
-        if opened.read(len(SQLITE)) != SQLITE:
+        if opened.read(len(SQLITE_HEADER)) != SQLITE_HEADER:
             raise invalid_config(f"{journal} is not a journal.")

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from hourglass.bus.topology import MONITOR_PORT, Server
-from hourglass.cli.bus.saved_options import HOSTS, LOOPBACK, BusOptions, save_options
-from hourglass.cli.common.arguments import assignments
-from hourglass.cli.common.progress import during
+from hourglass.cli.bus.saved_options import DEFAULT_HOSTS, LOOPBACK, BusOptions, save_options
+from hourglass.cli.common.arguments import parse_assignments
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import out
 from hourglass.cli.local.dev import WEIGHTS, operator_sets_of
 
 if TYPE_CHECKING:
-    from hourglass.testing.remote_network import WrittenPlan
+    from hourglass.testing.remote_network import RemoteNetworkPlan
 
 
 app = typer.Typer()
@@ -71,7 +71,7 @@ def init(
     file for other commands. Use the generated keys only for development: on a production network, operators create
     their own keys.
     """
-    from hourglass.testing.remote_network import WrittenPlan, give_to
+    from hourglass.testing.remote_network import RemoteNetworkPlan, chown_recursively
 
     folder = folder.resolve()
     if (folder / "user" / "network.yaml").exists():
@@ -79,30 +79,30 @@ def init(
             f"{folder} already contains a network. To start again, delete the folder and the chain's state."
         )
         return
-    plan = WrittenPlan(
+    plan = RemoteNetworkPlan(
         stakes=WEIGHTS[:operators],
         aggregators=aggregators,
         workflows=tuple(workflows),
         operator_sets=operator_sets_of(workflows),
         rpc_url=chain_url,
         bus=tuple(Server((host,), name=host, monitor_port=MONITOR_PORT) for host in servers or ())
-        or (Server(HOSTS, listens_on=LOOPBACK),),
-        environment=assignments(environment or ()),
+        or (Server(DEFAULT_HOSTS, listens_on=LOOPBACK),),
+        environment=parse_assignments(environment or ()),
         console_token=secrets.token_urlsafe() if servers else None,
         on_one_machine=not servers,
     )
-    asyncio.run(_write(plan, folder))
+    asyncio.run(_write_network_files(plan, folder))
     if owner is not None:
-        give_to(folder, owner)
+        chown_recursively(folder, owner)
     if servers:
         out.print(
             f"The network's files are in {folder}. The consoles' access token is in user/console.token."
         )
     else:
-        _tell_commands(folder, operators, aggregators)
+        _print_start_commands(folder, operators, aggregators)
 
 
-def _tell_commands(folder: Path, operators: int, aggregators: int) -> None:
+def _print_start_commands(folder: Path, operators: int, aggregators: int) -> None:
     where = quote(str(folder))
     nodes = [("aggregator", number) for number in range(1, aggregators + 1)]
     nodes += [("agent", number) for number in range(1, operators + 1)]
@@ -117,14 +117,16 @@ def _tell_commands(folder: Path, operators: int, aggregators: int) -> None:
     out.print(f"  export HOURGLASS_NETWORK={where}/user/network.yaml", soft_wrap=True)
 
 
-async def _write(plan: "WrittenPlan", folder: Path) -> None:
-    from hourglass.testing.deployment import identified
+async def _write_network_files(plan: "RemoteNetworkPlan", folder: Path) -> None:
+    from hourglass.testing.deployment import local_operator_set_id
     from hourglass.testing.development_chain import DevelopmentChain
     from hourglass.testing.remote_network import BUS, OBSERVER, write_network
 
-    async with DevelopmentChain.at(plan.rpc_url) as chain:
-        await during(f"Deploying the contracts on {plan.rpc_url}", write_network(plan, chain, folder))
-    sets = tuple(str(identified(operator_set)) for operator_set in plan.operator_sets)
+    async with DevelopmentChain.connect(plan.rpc_url) as chain:
+        await await_with_progress(
+            f"Deploying the contracts on {plan.rpc_url}", write_network(plan, chain, folder)
+        )
+    sets = tuple(str(local_operator_set_id(operator_set)) for operator_set in plan.operator_sets)
     servers = tuple(f"{server.name}={','.join(server.hosts)}" for server in plan.bus if server.name)
     observer = OBSERVER.removeprefix("observer-")
     save_options(

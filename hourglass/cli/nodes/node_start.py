@@ -12,15 +12,15 @@ from pydantic import BaseModel
 
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.common.log_setup import redact_tracebacks, set_up_logs
-from hourglass.cli.config.loading import files_named, load_node_settings
-from hourglass.cli.config.model_fields import spelled, values_in
-from hourglass.secrets.files import is_exposed, remember_environment, remember_file
+from hourglass.cli.config.loading import load_node_settings, referenced_files
+from hourglass.cli.config.model_fields import format_setting_path, iter_setting_values
+from hourglass.secrets.files import is_world_accessible, remember_environment, remember_file
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_command, secrets_in_urls
 from hourglass.secrets.slow_keystores import log_slow_keystores
 
 Model = TypeVar("Model", bound=BaseModel)
-SECRETS = frozenset(
+SECRET_FILE_SETTINGS = frozenset(
     {
         "file",
         "password_file",
@@ -34,7 +34,7 @@ SECRETS = frozenset(
     }
 )
 """Settings that name a file with an unencrypted secret."""
-TLS_KEYS = frozenset({"client_key_file", "key_file"})
+TLS_KEY_SETTINGS = frozenset({"client_key_file", "key_file"})
 """Settings that name TLS key files. OpenSSL reads these files directly, so they must be registered for redaction here.
 """
 PR_SET_DUMPABLE = 4
@@ -47,7 +47,7 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
     """Set up logging and process hardening, then load the node's settings. Raises ConfigError(INVALID_CONFIG)."""
     set_up_logs()
     log_slow_keystores()
-    keep_memory_closed()
+    protect_process_memory()
     settings = load_node_settings(path, model)
     remember_secrets(settings)
     redact_tracebacks()
@@ -59,19 +59,19 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
 
 def remember_secrets(settings: BaseModel) -> None:
     """Register the secrets in the settings for redaction. Most secret files are registered when they are read."""
-    for path, value in values_in(settings):
+    for path, value in iter_setting_values(settings):
         match path, value:
             case (*_, "environment"), dict():
-                remember_environment(spelled(path), value)
+                remember_environment(format_setting_path(path), value)
             case (*_, "command"), tuple():
-                KNOWN.remember(spelled(path), secrets_in_command(value))
+                KNOWN.remember(format_setting_path(path), secrets_in_command(value))
             case _, str() if "://" in value and not value.startswith("ipc://"):
-                KNOWN.remember(spelled(path), secrets_in_urls(value))
-    for file in files_named(settings, TLS_KEYS):
+                KNOWN.remember(format_setting_path(path), secrets_in_urls(value))
+    for file in referenced_files(settings, TLS_KEY_SETTINGS):
         remember_file(file)
 
 
-def keep_memory_closed() -> None:
+def protect_process_memory() -> None:
     """Protect keys in memory from other processes of the same user, such as the AVS's handlers.
 
     Disables core dumps for this process and its children. On Linux, it also prevents non-root processes from attaching
@@ -92,25 +92,27 @@ def warn_of_exposed_secrets(settings: BaseModel) -> None:
     This is not an error, because Docker mounts secrets with mode 0444 in single-user containers.
     """
     for path in exposed_secrets(settings):
-        log.warning("every user of this machine can read a secret", file=str(path), advice=closing(path))
+        log.warning(
+            "every user of this machine can read a secret", file=str(path), advice=chmod_command(path)
+        )
 
 
 def exposed_secrets(settings: BaseModel) -> Iterator[Path]:
     """Yield the unencrypted secret files that all users can read or write."""
-    for path in files_named(settings, SECRETS):
+    for path in referenced_files(settings, SECRET_FILE_SETTINGS):
         try:
-            if is_exposed(path) and not _is_sealed(path):
+            if is_world_accessible(path) and not _is_keystore(path):
                 yield path
         except OSError:
             continue  # the code that needs the file reports the error
 
 
-def closing(path: Path) -> str:
+def chmod_command(path: Path) -> str:
     """Return the shell command that removes other users' access to the file."""
     return f"chmod o-rwx {path}"
 
 
-def _is_sealed(path: Path) -> bool:
+def _is_keystore(path: Path) -> bool:
     """Return True if the file looks like an encrypted JSON keystore."""
     with path.open("rb") as file:
         return file.read(1) == b"{"

@@ -8,7 +8,7 @@ import typer
 
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.signals import say_ready, until_told_to_stop
+from hourglass.cli.common.signals import print_ready, run_until_signal
 
 GRACE_S = 10.0
 """How long running handlers may take to finish after a stop signal."""
@@ -47,11 +47,11 @@ def serve(
     TaskMailbox tasks, and the other handlers run phases. Handlers inherit this command's environment. The command
     prints `ready` and the port once it accepts requests.
     """
-    asyncio.run(until_told_to_stop(_serve(workflow, listen, timeout), GRACE_S))
+    asyncio.run(run_until_signal(_serve(workflow, listen, timeout), GRACE_S))
 
 
 async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
-    from agent.performers.avs_process import PASSED_ON
+    from agent.performers.avs_process import INHERITED_VARIABLES
     from agent.performers.python import PythonPerformer
     from hourglass.cli.common.log_setup import set_up_logs
     from hourglass.secrets.files import remember_environment
@@ -63,10 +63,12 @@ async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
             f"`performer serve` needs {error.name}: install hourglass-workflow[grpc]."
         ) from error
     set_up_logs()
-    remember_environment("environment", {name: os.environ[name] for name in os.environ.keys() - PASSED_ON})
+    remember_environment(
+        "environment", {name: os.environ[name] for name in os.environ.keys() - INHERITED_VARIABLES}
+    )
     async with (
         PythonPerformer.start((workflow,), dict(os.environ)) as performer,
         serving(performer, listen, timeout_s, GRACE_S) as port,
     ):
-        say_ready(port)
+        print_ready(port)
         await asyncio.Event().wait()

@@ -6,11 +6,11 @@ from pathlib import Path
 import typer
 
 from agent.config import SignerConfig
-from agent.signer.opening import open_own_signer
+from agent.signer.opening import open_local_signer
 from agent.signer.server import serving
 from hourglass.bls.signatures import default_backend
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.signals import say_ready, until_told_to_stop
+from hourglass.cli.common.signals import print_ready, run_until_signal
 from hourglass.cli.nodes.node_start import prepare_node
 
 app = typer.Typer()
@@ -23,14 +23,14 @@ def serve(config: ConfigFile = None) -> None:
     The signer holds the keys and the journal, so the agent needs neither. It computes each digest itself, and signs at
     most one digest per slot. It prints `ready` or `ready PORT` once it accepts requests.
     """
-    asyncio.run(until_told_to_stop(_serve(config)))
+    asyncio.run(run_until_signal(_serve(config)))
 
 
 async def _serve(path: Path | None) -> None:
     config = prepare_node(path, SignerConfig)
     async with (
-        open_own_signer(config, config.journal, default_backend()) as signer,
+        open_local_signer(config, config.journal, default_backend()) as signer,
         serving(config, signer) as port,
     ):
-        say_ready(port)
+        print_ready(port)
         await asyncio.Event().wait()

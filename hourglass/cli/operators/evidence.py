@@ -13,11 +13,11 @@ from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.account import open_account
-from hourglass.cli.common.arguments import ConfigFile, address_of, operator_set_of, read_file
-from hourglass.cli.common.confirmation import Yes, require_consent
+from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, clock, show, show_one
+from hourglass.cli.common.output import Format, Output, format_timestamp, show, show_record
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.workflow.identifiers import Address
@@ -25,7 +25,7 @@ from hourglass.workflow.speculation import round_name
 
 app = typer.Typer()
 
-File = Annotated[Path, typer.Argument(metavar="FILE", help="Evidence file written by an aggregator.")]
+EvidenceFile = Annotated[Path, typer.Argument(metavar="FILE", help="Evidence file written by an aggregator.")]
 JudgeOption = Annotated[
     str | None,
     typer.Option(
@@ -35,13 +35,13 @@ JudgeOption = Annotated[
 
 
 @app.command(name="show")
-def show_(file: File, output: Output = Format.table) -> None:
+def show_(file: EvidenceFile, output: Output = Format.table) -> None:
     """Show the contents of an evidence file without verifying it."""
-    show_one(output, _fields(_read(file)))
+    show_record(output, _evidence_fields(_read_evidence(file)))
 
 
 @app.command()
-def verify(file: File, output: Output = Format.table) -> None:
+def verify(file: EvidenceFile, output: Output = Format.table) -> None:
     """Verify an evidence file offline.
 
     Offline verification cannot confirm that the signing key belongs to the named operator; `submit` checks that
@@ -49,39 +49,39 @@ def verify(file: File, output: Output = Format.table) -> None:
     evidence also requires the operator's commitment, which only `submit` checks. Exits with 2 if the evidence is
     invalid.
     """
-    evidence = _read(file)
+    evidence = _read_evidence(file)
     evidence.check(default_backend())
     verdict = (
         "two digests in one slot, both signed with one key"
         if evidence.second_round is None
         else "two results across rounds, both signed with one key; an offence if the operator had committed"
     )
-    show_one(output, {"verdict": verdict} | _fields(evidence))
+    show_record(output, {"verdict": verdict} | _evidence_fields(evidence))
 
 
 @app.command()
 async def submit(
-    context: AccountContext, file: File, judge: JudgeOption = None, output: Output = Format.table
+    context: AccountContext, file: EvidenceFile, judge: JudgeOption = None, output: Output = Format.table
 ) -> None:
     """Submit evidence to the EquivocationJudge contract, which verifies it and slashes the operator.
 
     Any account can submit evidence, and pays the gas. The command verifies the evidence locally first. Exits with 1 if
     the operator was already judged for this offence.
     """
-    evidence = _read(file)
+    evidence = _read_evidence(file)
     evidence.check(default_backend())
     address, payer = _judge_address(context, judge), await context.payer()
     contract = Judge(payer.chain, address)
     if evidence.second_round is not None:
-        await _require_judging_across_rounds(contract)
+        await _require_cross_round_support(contract)
     if await contract.has_judged(evidence):
-        show_one(output, {"operator": str(evidence.operator), "judged": "before, for this very slot"})
+        show_record(output, {"operator": str(evidence.operator), "judged": "before, for this very slot"})
         raise typer.Exit(Exit.FAILED)
     call = contract.call(evidence)
     await contract.check_owner(evidence)
     receipt = await payer.send(call, "Submitting the evidence")
     shown = {"operator": str(evidence.operator), "judged": "guilty"}
-    show_one(output, shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
+    show_record(output, shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
 
 
 @app.command()
@@ -89,7 +89,7 @@ async def commit(
     context: AccountContext,
     config: ConfigFile = None,
     judge: JudgeOption = None,
-    yes: Yes = False,
+    yes: YesOption = False,
     output: Output = Format.table,
 ) -> None:
     """Opt your operator in to slashing for conflicting results across rounds. This cannot be undone.
@@ -104,14 +104,14 @@ async def commit(
             "The agent's settings lack `committed_to_judge: true`, without which an honest operator could be "
             "slashed: add it, restart the agent, and run this command again."
         )
-    operator = await _operator_of(settings)
+    operator = await _resolve_operator_address(settings)
     address, payer = _judge_address(context, judge), await context.payer()
     if payer.address != operator:
         raise invalid_config(
             f"The account is {payer.address}, but the agent's operator is {operator}: give its key with --key."
         )
     contract = Judge(payer.chain, address)
-    await _require_judging_across_rounds(contract)
+    await _require_cross_round_support(contract)
     committed_at = await contract.committed_at(operator)
     if committed_at is None:
         require_consent(
@@ -120,7 +120,9 @@ async def commit(
         )
         await payer.send(contract.commit(), "Committing")
         committed_at = await contract.committed_at(operator)
-    show_one(output, {"operator": str(operator), "committed": committed_at and clock(committed_at)})
+    show_record(
+        output, {"operator": str(operator), "committed": committed_at and format_timestamp(committed_at)}
+    )
 
 
 @app.command()
@@ -135,12 +137,12 @@ async def commitments(
     Exits with 1 unless every operator committed before that table's reference timestamp.
     """
     set_id, address, chain = (
-        operator_set_of(operator_set),
+        parse_operator_set(operator_set),
         _judge_address(context, judge),
         await context.chain(),
     )
     contract = Judge(chain, address)
-    await _require_judging_across_rounds(contract)
+    await _require_cross_round_support(contract)
     table = (await operator_set_state(chain, set_id)).table
     if table is None:
         raise invalid_config(f"Operator set {set_id} has no operator table: check its AVS and number.")
@@ -151,7 +153,7 @@ async def commitments(
             {
                 "operator": str(member.address),
                 "stake": str(member.weights[0]),
-                "committed": committed_at and clock(committed_at),
+                "committed": committed_at and format_timestamp(committed_at),
                 "slashable": is_covered(table.reference_timestamp, committed_at),
             }
         )
@@ -164,10 +166,10 @@ def _judge_address(context: Context, option: str | None) -> Address:
     address = option or context.network.judge
     if address is None:
         raise invalid_config("The network file has no `judge` setting: pass --judge ADDRESS.")
-    return address_of(address)
+    return parse_address_argument(address)
 
 
-async def _require_judging_across_rounds(contract: Judge) -> None:
+async def _require_cross_round_support(contract: Judge) -> None:
     if not await contract.judges_across_rounds():
         raise invalid_config(
             f"The judge at {contract.address} is from an earlier release and does not support cross-round evidence: "
@@ -175,7 +177,7 @@ async def _require_judging_across_rounds(contract: Judge) -> None:
         )
 
 
-async def _operator_of(settings: AgentConfig) -> Address:
+async def _resolve_operator_address(settings: AgentConfig) -> Address:
     """Return the agent's operator address. Raises SignerError if the remote signer is from an earlier release."""
     if settings.operator_key is not None:
         return (await open_account(settings.operator_key)).address
@@ -183,11 +185,11 @@ async def _operator_of(settings: AgentConfig) -> Address:
         return signer.operator
 
 
-def _read(file: Path) -> Equivocation:
+def _read_evidence(file: Path) -> Equivocation:
     return read_file(file, decode_evidence, "an evidence file from an aggregator", MAX_FILE_BYTES + 1)
 
 
-def _fields(evidence: Equivocation) -> dict[str, Any]:
+def _evidence_fields(evidence: Equivocation) -> dict[str, Any]:
     slot = evidence.slot
     first, second = evidence.digests
     rounds = {} if evidence.second_round is None else {"rounds": [slot.round, evidence.second_round]}
@@ -199,12 +201,12 @@ def _fields(evidence: Equivocation) -> dict[str, Any]:
         slot.kind.value: "0x" + slot.execution_id.hex(),
         "slot": f"phase {slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}",
         **rounds,
-        "first": _said(evidence.first, first),
-        "second": _said(evidence.second, second),
+        "first": _format_statement(evidence.first, first),
+        "second": _format_statement(evidence.second, second),
     }
 
 
-def _said(statement: Statement, digest: bytes) -> str:
+def _format_statement(statement: Statement, digest: bytes) -> str:
     root = "" if statement.membership is None else f", table root 0x{statement.membership.root.hex()}"
     shown = statement.result[:64].hex() + ("…" if len(statement.result) > 64 else "")
     return f"digest 0x{digest.hex()}, result 0x{shown}, table of {statement.reference_timestamp}{root}"

@@ -10,28 +10,28 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.execution_events import block_at
 from hourglass.chain.tasks.mailbox import open_mailbox
-from hourglass.cli.common.arguments import WorkflowOption, operator_of, read_file, since_of
-from hourglass.cli.common.completion import operators
+from hourglass.cli.common.arguments import WorkflowOption, parse_since, read_file, resolve_operator
+from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context, find_versions
-from hourglass.cli.common.log_setup import log_only
+from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import Format, Output, say, show
-from hourglass.cli.common.progress import got_to, working
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.output import Format, Output, print_wrapped, show
+from hourglass.cli.common.progress import show_progress, update_progress
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.executions.open_records import read_from_bus
-from hourglass.cli.operators.score_rows import as_attempt, as_row, for_people
+from hourglass.cli.operators.score_rows import format_missed_attempt, format_score_table, score_to_json
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.bus import participation_in
-from hourglass.records.chain import EndedAttempts
+from hourglass.records.bus import read_participation
+from hourglass.records.chain import EndedAttemptReader
 from hourglass.records.event_log import EventLog
-from hourglass.records.participation_record import Record, decode_record, encode_record, merged
-from hourglass.records.scores import scores_of
+from hourglass.records.participation_record import Record, decode_record, encode_record, merge_records
+from hourglass.records.scores import compute_scores
 from hourglass.records.standings import JudgedAttempt, Participation, judge_all
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
-RECORD = "a record written by `hourglass operator score --record`"
-WITHOUT_BUS = (
+RECORD_DESCRIPTION = "a record written by `hourglass operator score --record`"
+NO_BUS_WARNING = (
     "Without the bus, the chain shows only who signed each certificate. Other operators count as `absent`, unless "
     "a record shows whether they were late, wrong or silent. Phases without a result are not counted."
 )
@@ -44,7 +44,9 @@ async def score(
     context: Context,
     operator: Annotated[
         str | None,
-        typer.Argument(help="Operator name or address. Default: all operators.", autocompletion=operators),
+        typer.Argument(
+            help="Operator name or address. Default: all operators.", autocompletion=complete_operators
+        ),
     ] = None,
     operator_set: Annotated[
         str | None, typer.Option(help="Score only this operator set, given as NUMBER or AVS/NUMBER.")
@@ -82,40 +84,40 @@ async def score(
     saved record shows whether the other operators were late, wrong or silent. Without either, those operators count as
     absent.
     """
-    log_only(logging.ERROR)
+    set_up_lazy_logs(logging.ERROR)
     network = context.network
-    operator_address = None if operator is None else operator_of(operator, network.names)
+    operator_address = None if operator is None else resolve_operator(operator, network.names)
     files = [*(from_ or ()), *([record] if record is not None and record.exists() else ())]
-    saved = merged(*(read_file(path, decode_record, RECORD) for path in files))
-    with working("Reading the chain and the bus"):
-        judged = await _judged(network, since, workflow_id, saved, with_bus=not from_)
+    saved = merge_records(*(read_file(path, decode_record, RECORD_DESCRIPTION) for path in files))
+    with show_progress("Reading the chain and the bus"):
+        judged = await _judge_attempts(network, since, workflow_id, saved, with_bus=not from_)
     if record is not None:
         # Replace the file atomically, so that a failed write cannot destroy the existing history.
         temp_file = record.with_name(record.name + ".new")
         temp_file.write_bytes(
-            encode_record(merged(saved, *(judged_attempt.proven for judged_attempt in judged)))
+            encode_record(merge_records(saved, *(judged_attempt.proven for judged_attempt in judged)))
         )
         temp_file.replace(record)
     participations = [
         part
         for judged_attempt in judged
         for part in judged_attempt.participations
-        if operator_address in (None, part.operator) and _is_meant(part, operator_set)
+        if operator_address in (None, part.operator) and _matches_operator_set(part, operator_set)
     ]
     if not participations and output is Format.table:
-        say("No phase assigned to the selected operators ended in this period.")
+        print_wrapped("No phase assigned to the selected operators ended in this period.")
         return
     if each:
         counted = [participation for participation in participations if participation.standing.counts]
         missed = [
-            as_attempt(participation, network.names)
+            format_missed_attempt(participation, network.names)
             for participation in counted
             if participation.standing.value != "in_time"
         ]
         show(output, f"{len(missed)} of {len(counted)} responses were not in time", missed)
         return
     scores = sorted(
-        scores_of(participations),
+        compute_scores(participations),
         key=lambda operator_score: (
             operator_score.operator_set,
             network.names.get(str(operator_score.operator), ""),
@@ -123,44 +125,46 @@ async def score(
     )
     is_table = output is Format.table
     rows = (
-        for_people(scores, network.names)
+        format_score_table(scores, network.names)
         if is_table
-        else [as_row(operator_score, network.names) for operator_score in scores]
+        else [score_to_json(operator_score, network.names) for operator_score in scores]
     )
     show(output, f"{len(judged)} phase attempts", rows)
 
 
-async def _judged(
+async def _judge_attempts(
     network: NetworkConfig, since: str, workflow: str | None, saved: Record, with_bus: bool
 ) -> list[JudgedAttempt]:
     """Classify each operator's participation in the period's attempts, using the chain, the bus and `saved` records."""
     async with EvmChain.connect(network.chain) as chain:
         now = (await chain.head()).timestamp
-        attempts = await _attempts(chain, network, since_of(since, now), workflow)
+        attempts = await _read_ended_attempts(chain, network, parse_since(since, now), workflow)
     from_bus = None
     if with_bus:
-        from_bus = await read_from_bus(network, lambda bus: participation_in(bus, attempts, now), WITHOUT_BUS)
-    return judge_all(attempts, merged(saved, from_bus or {}), secrets.token_bytes)
+        from_bus = await read_from_bus(
+            network, lambda bus: read_participation(bus, attempts, now), NO_BUS_WARNING
+        )
+    return judge_all(attempts, merge_records(saved, from_bus or {}), secrets.token_bytes)
 
 
-async def _attempts(
+async def _read_ended_attempts(
     chain: EvmChain, network: NetworkConfig, since: ChainTime, workflow: str | None
 ) -> list[PhaseAttempt]:
     """Read the ended attempts of one workflow, or of all workflows plus any TaskMailbox tasks."""
-    log = EventLog(chain, on_progress=got_to)
+    log = EventLog(chain, on_progress=update_progress)
     # An attempt that ended after `since` may have started up to the maximum phase timeout earlier.
     await log.read_since(await block_at(chain, ChainTime(since - MAX_TIMEOUT_S)))
-    ended = EndedAttempts(chain, log, since)
+    ended = EndedAttemptReader(chain, log, since)
     if workflow is not None:
         found = await ended.phases(await find_versions(chain, network, workflow))
     else:
         found, mailbox = await ended.phases(None), await open_mailbox(chain, network.chain)
         found += [] if mailbox is None else await ended.tasks(mailbox)
     for (operator_set, reason), number in ended.unreadable.items():
-        note(f"Skipped {number} phase attempts of operator set {operator_set}. {reason.summary}")
+        print_note(f"Skipped {number} phase attempts of operator set {operator_set}. {reason.summary}")
     return found
 
 
-def _is_meant(part: Participation, operator_set: str | None) -> bool:
+def _matches_operator_set(part: Participation, operator_set: str | None) -> bool:
     set_id = part.operator_set
     return operator_set is None or operator_set.lower() in (str(set_id.number), str(set_id).lower())

@@ -3,16 +3,21 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from hourglass.certificate.stake_tally import FULL
-from hourglass.records.scores import MEDIAN, MOST, NEARLY_ALL, Score
-from hourglass.records.standings import Participation, Standing
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.records.scores import MEDIAN, P95, P99, Score
+from hourglass.records.standings import Participation, ParticipationOutcome
 
 SECOND_MS = 1_000
-PERCENTILES = (MEDIAN, MOST, NEARLY_ALL)
-ALWAYS_SHOWN = (Standing.IN_TIME, Standing.LATE, Standing.WRONG, Standing.REFUSED)
+PERCENTILES = (MEDIAN, P95, P99)
+ALWAYS_SHOWN = (
+    ParticipationOutcome.IN_TIME,
+    ParticipationOutcome.LATE,
+    ParticipationOutcome.WRONG,
+    ParticipationOutcome.REFUSED,
+)
 
 
-def as_row(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
+def score_to_json(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
     """Convert a score to JSON. Stake values are strings, because they can exceed the precision of JSON numbers."""
     return {
         "operator": str(score.operator),
@@ -34,12 +39,12 @@ def as_row(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-def for_people(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[str, Any]]:
+def format_score_table(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[str, Any]]:
     """Format scores as table rows, omitting optional columns that have no data."""
     one_avs = len({score.operator_set.avs for score in scores}) == 1
     shown = [
         outcome
-        for outcome in Standing
+        for outcome in ParticipationOutcome
         if outcome in ALWAYS_SHOWN or any(score.standings[outcome] for score in scores)
     ]
     ticking = any(score.ticks_certified for score in scores)
@@ -48,19 +53,19 @@ def for_people(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[s
             "operator": names.get(str(score.operator), str(score.operator)),
             "set": score.operator_set.number if one_avs else score.operator_set,
             "asked": score.asked,
-            **{standing.value.replace("_", " "): _number(score, standing) for standing in shown},
-            "in time": score.standings[Standing.IN_TIME],
-            "share": _share(score.share_bps),
-            "by stake": _share(score.stake_share_bps),
-            "p50, p95, p99": _latencies(score),
-            **({"ticks": _ticks(score)} if ticking else {}),
+            **{standing.value.replace("_", " "): _format_count(score, standing) for standing in shown},
+            "in time": score.standings[ParticipationOutcome.IN_TIME],
+            "share": _format_share(score.share_bps),
+            "by stake": _format_share(score.stake_share_bps),
+            "p50, p95, p99": _format_latencies(score),
+            **({"ticks": _format_ticks(score)} if ticking else {}),
             "tier": score.tier.title,
         }
         for score in scores
     ]
 
 
-def as_attempt(participation: Participation, names: Mapping[str, str]) -> dict[str, Any]:
+def format_missed_attempt(participation: Participation, names: Mapping[str, str]) -> dict[str, Any]:
     """Format an attempt in which an operator did not respond in time, for `--each`."""
     slot = participation.slot
     return {
@@ -75,22 +80,22 @@ def as_attempt(participation: Participation, names: Mapping[str, str]) -> dict[s
     }
 
 
-def _number(score: Score, standing: Standing) -> str:
+def _format_count(score: Score, standing: ParticipationOutcome) -> str:
     number = str(score.standings[standing])
-    if standing is not Standing.REFUSED or not score.reasons:
+    if standing is not ParticipationOutcome.REFUSED or not score.reasons:
         return number
     return f"{number} ({score.reasons[0][0]})"
 
 
-def _ticks(score: Score) -> str:
+def _format_ticks(score: Score) -> str:
     return f"{score.ticks} of {score.ticks_certified}" if score.ticks_certified else "–"
 
 
-def _share(bps: int | None) -> str:
-    return "–" if bps is None else f"{bps * 100 / FULL:.2f} %"
+def _format_share(bps: int | None) -> str:
+    return "–" if bps is None else f"{bps * 100 / FULL_BASIS_POINTS:.2f} %"
 
 
-def _latencies(score: Score) -> str:
+def _format_latencies(score: Score) -> str:
     """Format the latency percentiles in seconds, prefixed with ≤ if some latencies are only upper bounds."""
     if not score.latencies:
         return "–"

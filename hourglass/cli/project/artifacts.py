@@ -13,7 +13,7 @@ from hourglass.project.foundry_output import foundry_output
 
 
 @dataclass(frozen=True, slots=True)
-class Compiled:
+class CompiledContract:
     """A compiled and linked contract, ready to deploy."""
 
     contract: Contract
@@ -39,16 +39,16 @@ class _Artifact:
         return str(self.output["bytecode"]["object"]).removeprefix("0x")
 
 
-def compiled_contract(folder: Path, name: str) -> Compiled:
+def compiled_contract(folder: Path, name: str) -> CompiledContract:
     """Load and link a contract by name, such as `Till` or `src/Till.sol:Till`.
 
     Falls back to the contracts bundled with Hourglass Workflow. Raises ConfigError if the name is unknown or ambiguous.
     """
     out, sources = foundry_output(folder)
-    artifacts = _named(out, name)
+    artifacts = _find_artifacts(out, name)
     if not artifacts:
         try:
-            return Compiled(load_contract(name))
+            return CompiledContract(load_contract(name))
         except FileNotFoundError as error:
             raise unknown_name(f"{out} has no {name}: compile it with `forge build`.") from error
     usable = [artifact for artifact in artifacts if artifact.code]
@@ -61,10 +61,10 @@ def compiled_contract(folder: Path, name: str) -> Compiled:
     if len(chosen) > 1:
         choice = " or ".join(map(str, chosen))
         raise invalid_config(f"{out} has several contracts named {name}: write {choice}.")
-    return _linked(out, chosen[0])
+    return _link_libraries(out, chosen[0])
 
 
-def _named(out: Path, name: str) -> Sequence[_Artifact]:
+def _find_artifacts(out: Path, name: str) -> Sequence[_Artifact]:
     """Find all artifacts with this contract name, restricted to one source file if `name` is FILE:NAME."""
     file, _, contract_name = name.rpartition(":")
     artifacts: dict[str, _Artifact] = {}
@@ -85,19 +85,21 @@ def _is_same_file(source: str, given_path: str) -> bool:
     return not shared or parts[0][-shared:] == parts[1][-shared:]
 
 
-def _linked(out: Path, artifact: _Artifact) -> Compiled:
+def _link_libraries(out: Path, artifact: _Artifact) -> CompiledContract:
     code, libraries = artifact.code, list[bytes]()
     for file, names in artifact.output["bytecode"].get("linkReferences", {}).items():
         for name, references in names.items():
-            artifacts = _named(out, f"{file}:{name}")
+            artifacts = _find_artifacts(out, f"{file}:{name}")
             if not artifacts:
                 raise unknown_name(
                     f"{artifact} calls the library {file}:{name}, which {out} lacks: run `forge build`."
                 )
-            library = _linked(out, artifacts[0])
+            library = _link_libraries(out, artifacts[0])
             libraries += (*library.libraries, library.contract.bytecode)
             address = bytes(address_of_creation(library.contract.bytecode)).hex()
             for reference in references:
                 start, end = 2 * reference["start"], 2 * (reference["start"] + reference["length"])
                 code = code[:start] + address + code[end:]
-    return Compiled(Contract(artifact.output["abi"], bytes.fromhex(code)), tuple(dict.fromkeys(libraries)))
+    return CompiledContract(
+        Contract(artifact.output["abi"], bytes.fromhex(code)), tuple(dict.fromkeys(libraries))
+    )

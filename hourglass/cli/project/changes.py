@@ -6,14 +6,14 @@ from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import address_of_creation
-from hourglass.cli.project.contracts import creation_of, salt_of
+from hourglass.cli.project.contracts import creation_code, salt_of
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_CHAIN,
     PROJECT,
-    contracts_asked_for,
+    looked_up_contracts,
     read_addresses,
 )
 from hourglass.workflow.definition import WorkflowDefinition
@@ -37,13 +37,13 @@ def changed_contracts(
     contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
     for name, (contract, *arguments) in contracts.items():
         with suppress(ConfigError):
-            code = creation_of(folder, str(contract), arguments, {k: v for k, v in addresses.items() if v})
+            code = creation_code(folder, str(contract), arguments, {k: v for k, v in addresses.items() if v})
             if name in deployed and address_of_creation(code, salt_of(name)) != deployed[name]:
                 changed[name] = deployed[name]
     return changed
 
 
-def in_words(name: str, address: Address) -> str:
+def changed_contract_message(name: str, address: Address) -> str:
     """Return a message that explains how to replace a changed contract."""
     return (
         f"{name} at {address} was deployed from different code or arguments than the project now has. To replace "
@@ -58,11 +58,11 @@ async def review_contracts(
     """Return a warning for each project contract that the workflow refers to and that has changed or is missing."""
     findings = []
     phases = {consumer.account: index for index, consumer in definition.consumers.items()}
-    for folder, contracts in contracts_asked_for(chain.chain_id).items():
+    for folder, contracts in looked_up_contracts(chain.chain_id).items():
         changed = changed_contracts(folder, chain.chain_id, creator, deliveries)
         for name, address in contracts.items():
             if name in changed:
-                rule, text = "changed_contract", in_words(name, address)
+                rule, text = "changed_contract", changed_contract_message(name, address)
             elif not await chain.has_code(address):
                 rule, text = "missing_contract", f"{name} is not at {address} on chain {chain.chain_id}."
             else:

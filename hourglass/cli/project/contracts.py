@@ -12,13 +12,13 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import address_of_creation, deploy_once
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.abi_values import value_in
+from hourglass.cli.common.abi_values import parse_value
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
-from hourglass.workflow.abi import AbiType, type_of
+from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.identifiers import Address
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Placed:
+class DeployedProjectContract:
     """A deployed contract of the project."""
 
     name: str
@@ -40,7 +40,7 @@ class Placed:
 
 async def deploy_contracts(
     folder: Path, chain: EvmChain, sender: TransactionSender, deliveries: Address | None
-) -> list[Placed]:
+) -> list[DeployedProjectContract]:
     """Deploy the project's contracts that have no address on this chain. On a local chain, also redeploy changed ones.
 
     Raises ConfigError or ChainError. The addresses of contracts deployed before the error are still saved.
@@ -56,23 +56,23 @@ async def deploy_contracts(
     deployed = []
     for name, (contract, *arguments) in project.all_contracts.items():
         if name in known:
-            deployed.append(Placed(name, known[name], 0))
+            deployed.append(DeployedProjectContract(name, known[name], 0))
             continue
         addresses = {"creator": sender.account.address, **known}
         if deliveries is not None:
             addresses["deliveries"] = deliveries
-        code = creation_of(folder, str(contract), arguments, addresses)
+        code = creation_code(folder, str(contract), arguments, addresses)
         salt = salt_of(name)
         libraries = compiled_contract(folder, str(contract)).libraries
         gas_used = sum([await deploy_once(chain, sender, library) for library in libraries])
         gas_used += await deploy_once(chain, sender, code, salt)
         known[name] = address_of_creation(code, salt)
         write_addresses(folder, chain.chain_id, known)
-        deployed.append(Placed(name, known[name], gas_used))
+        deployed.append(DeployedProjectContract(name, known[name], gas_used))
     return deployed
 
 
-async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[Placed]:
+async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[DeployedProjectContract]:
     """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet."""
     deployment = network.deployment
     config = ChainConfig(
@@ -91,7 +91,9 @@ def salt_of(name: str) -> bytes:
     return bytes(keccak(name.encode()))
 
 
-def creation_of(folder: Path, name: str, arguments: Sequence[Any], addresses: Mapping[str, Address]) -> bytes:
+def creation_code(
+    folder: Path, name: str, arguments: Sequence[Any], addresses: Mapping[str, Address]
+) -> bytes:
     """Return a contract's creation code with its encoded constructor arguments.
 
     `addresses` resolves `$name` references in the arguments. Raises ConfigError.
@@ -102,7 +104,7 @@ def creation_of(folder: Path, name: str, arguments: Sequence[Any], addresses: Ma
         if len(arguments) != len(kinds):
             raise ValueError(f"found {len(arguments)} arguments")
         values = [
-            _value(type_of(kind), argument, addresses)
+            _convert_argument(parse_type(kind), argument, addresses)
             for kind, argument in zip(kinds, arguments, strict=True)
         ]
         return contract.creation(*values)
@@ -110,13 +112,15 @@ def creation_of(folder: Path, name: str, arguments: Sequence[Any], addresses: Ma
         raise invalid_config(f"The constructor of {name} takes ({', '.join(kinds)}): {error}.") from error
 
 
-def _value(kind: AbiType, given: Any, addresses: Mapping[str, Address]) -> Any:
+def _convert_argument(kind: AbiType, given: Any, addresses: Mapping[str, Address]) -> Any:
     """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
     if isinstance(given, list):
         kinds = kind.parts or (kind.item,) * len(given)
         if len(kinds) != len(given) or None in kinds:
             raise ValueError(f"{given} is not a value of type {kind.name}")
-        return [_value(part, item, addresses) for part, item in zip(kinds, given, strict=True) if part]
+        return [
+            _convert_argument(part, item, addresses) for part, item in zip(kinds, given, strict=True) if part
+        ]
     if not isinstance(given, str):
         return given
     if given.startswith("$"):
@@ -129,4 +133,4 @@ def _value(kind: AbiType, given: Any, addresses: Mapping[str, Address]) -> Any:
         if OCTAL.fullmatch(given):
             raise ValueError(f"{given} is an octal number in YAML: write it without the leading 0")
         given = given.replace("_", "")
-    return given if kind.name == "string" else value_in(kind, given)
+    return given if kind.name == "string" else parse_value(kind, given)

@@ -10,13 +10,13 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.config.loading import check_settings, given_by_file
-from hourglass.project.contract_addresses import ADDRESSES, PROJECT, asked, project_folder
-from hourglass.project.trusted_files import require_own
-from hourglass.secrets.files import decoded
+from hourglass.cli.config.loading import check_settings, read_raw_settings
+from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
+from hourglass.project.trusted_files import require_trusted_owner
+from hourglass.secrets.files import decode_text
 from hourglass.settings.types import StrictModel
 
-Code = Annotated[tuple[Any, ...], Field(min_length=1)]
+ContractSpec = Annotated[tuple[Any, ...], Field(min_length=1)]
 
 
 class ProjectConfig(StrictModel):
@@ -26,12 +26,12 @@ class ProjectConfig(StrictModel):
     """The workflows that `hourglass dev` serves, as FILE.py, FILE.py:NAME or MODULE:NAME, relative to the project
     folder.
     """
-    contracts: dict[str, Code] = Field(default={})
+    contracts: dict[str, ContractSpec] = Field(default={})
     """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value lists
     the Solidity contract and its constructor arguments. In arguments, $NAME is the address of an earlier contract,
     $deliveries is the network's Deliveries contract, and $creator is the account that deploys and registers.
     """
-    stand_ins: dict[str, Code] = Field(default={})
+    stand_ins: dict[str, ContractSpec] = Field(default={})
     """Mock contracts for local networks, in the same format as `contracts` and deployed first. On other chains,
     addresses.json must give the addresses of the real contracts.
     """
@@ -43,10 +43,10 @@ class ProjectConfig(StrictModel):
 
     def specs(self, folder: Path) -> tuple[str, ...]:
         """Return the workflow specs with paths resolved against the project folder."""
-        return tuple(_placed(folder.resolve(), workflow) for workflow in self.workflows)
+        return tuple(_resolve_spec(folder.resolve(), workflow) for workflow in self.workflows)
 
 
-def _placed(folder: Path, workflow: str) -> str:
+def _resolve_spec(folder: Path, workflow: str) -> str:
     location, _, name = workflow.partition(":")
     if location.endswith(".py"):
         return str(folder / workflow)
@@ -60,10 +60,10 @@ def load_project(folder: Path) -> ProjectConfig:
     Constructor arguments are kept as strings, because YAML would parse 0x… as a number. The constructor's ABI
     determines their types later.
     """
-    given = given_by_file(folder / PROJECT)
+    given = read_raw_settings(folder / PROJECT)
     if isinstance(given.values, dict) and given.text is not None:
         blocks = [key for key in ("contracts", "stand_ins") if isinstance(given.values.get(key), dict)]
-        texts = {key: given.text.written((key,)) for key in blocks}
+        texts = {key: given.text.raw_value((key,)) for key in blocks}
         given = replace(given, values=given.values | texts)
     return check_settings(given, ProjectConfig)
 
@@ -73,12 +73,12 @@ def unknown_contracts() -> Iterator[str]:
 
     Loading does not catch such typos, because on a local chain every name resolves to an address.
     """
-    for folder, name in sorted(asked):
+    for folder, name in sorted(requested_contracts):
         if not (folder / PROJECT).is_file():
             continue
         known = {*load_project(folder).all_contracts}
         if (folder / ADDRESSES).is_file():
-            addresses = json.loads(decoded((folder / ADDRESSES).read_bytes()))
+            addresses = json.loads(decode_text((folder / ADDRESSES).read_bytes()))
             known |= {
                 contract_name
                 for names in addresses.values()
@@ -99,7 +99,7 @@ def find_project() -> Path | None:
     folder = project_folder(Path.cwd())
     if not (folder / PROJECT).is_file():
         return None
-    require_own((folder, folder / PROJECT), allow=folder)
+    require_trusted_owner((folder, folder / PROJECT), allow=folder)
     return folder
 
 

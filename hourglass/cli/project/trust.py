@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.common.output import say
+from hourglass.cli.common.output import print_wrapped
 from hourglass.project.trusted_files import trust as allow
 
 
@@ -18,4 +18,4 @@ def trust(
     its current and future content, and its code runs with your privileges.
     """
     allowlist_file = allow(path)
-    say(f"Commands may use {path.resolve()}. To revoke this, delete its line in {allowlist_file}.")
+    print_wrapped(f"Commands may use {path.resolve()}. To revoke this, delete its line in {allowlist_file}.")

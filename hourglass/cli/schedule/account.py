@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import Receipt
-from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.sending import Payer
 from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
@@ -17,12 +17,14 @@ class ScheduleAccount(Payer):
 
     schedules: EvmSchedules
 
-    async def as_owner(self, schedule_address: str, function: str, *arguments: Any) -> Receipt:
+    async def send_owner_call(self, schedule_address: str, function: str, *arguments: Any) -> Receipt:
         """Send an owner-only call to the schedule contract at `schedule_address`."""
-        return await self.send(self.schedules.owners_call(address_of(schedule_address), function, *arguments))
+        return await self.send(
+            self.schedules.build_owner_call(parse_address_argument(schedule_address), function, *arguments)
+        )
 
 
-async def with_schedules(payer: Payer) -> ScheduleAccount:
+async def open_schedule_account(payer: Payer) -> ScheduleAccount:
     """Connect a payer to the network's `Schedules` contract.
 
     Raises ConfigError(CONTRACT_MISSING) if the network file has no `chain.schedules`.

@@ -7,21 +7,26 @@ import typer
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.cli.common.arguments import CreatorOption, address_of, payload_of
+from hourglass.cli.common.arguments import CreatorOption, parse_address_argument, parse_payload
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, show, show_one
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
-from hourglass.cli.schedule.account import with_schedules
-from hourglass.cli.schedule.creating import ScheduleCreator, Starts, limits_of
-from hourglass.cli.schedule.money import print_shortages_of
-from hourglass.cli.schedule.rows import details, row, state, warn
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.schedule.account import open_schedule_account
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
+from hourglass.cli.schedule.money import print_funding_warnings_for
+from hourglass.cli.schedule.rows import (
+    schedule_details,
+    schedule_row,
+    schedule_state,
+    warn_about_low_deposits,
+)
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.port import Limits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI
-from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.schedules import schedule
@@ -29,19 +34,19 @@ from hourglass.workflow.schedules import schedule
 app = typer.Typer()
 
 SHOWN_OCCURRENCES = 5
-EVERYTHING = 2**256 - 1
+WITHDRAW_ALL = 2**256 - 1
 
 ScheduleAddress = Annotated[
     str,
     typer.Argument(metavar="SCHEDULE", help="The schedule's address, as shown by `hourglass schedule list`."),
 ]
-PerDay = Annotated[
+PerDayOption = Annotated[
     str | None,
     typer.Option(
         help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit."
     ),
 ]
-MaxGasPrice = Annotated[
+MaxGasPriceOption = Annotated[
     float | None,
     typer.Option(
         help="The maximum gas price, in gwei. Default for a new schedule: the network's `max_fee_gwei`."
@@ -91,8 +96,8 @@ async def create(
         datetime | None, typer.Option(help="The date and time at which the schedule ends, in UTC.")
     ] = None,
     creator: CreatorOption = None,
-    per_day: PerDay = None,
-    max_gas_price: MaxGasPrice = None,
+    per_day: PerDayOption = None,
+    max_gas_price: MaxGasPriceOption = None,
     again: Annotated[
         bool,
         typer.Option("--again", help="Create a schedule even if the account already has an identical one."),
@@ -113,16 +118,16 @@ async def create(
             raise invalid_config(
                 f"{workflow} has no schedule: write `{name}.every(…)` in its file, or use --every."
             )
-        name, starts = loaded.name, Starts.written_in(loaded)
+        name, starts = loaded.name, WorkflowStarts.from_workflow(loaded)
     else:
         end_time = None if ends is None else ends.replace(tzinfo=ends.tzinfo or UTC)
         name = load_workflow(workflow).name if ".py" in workflow or ":" in workflow else workflow
         timed_schedule = schedule(
-            every, payload=payload_of(input), overlap=overlap, catch_up=catch_up, ends=end_time, runs=runs
+            every, payload=parse_payload(input), overlap=overlap, catch_up=catch_up, ends=end_time, runs=runs
         )
-        starts = Starts((timed_schedule,))
-    account = await with_schedules(await context.payer())
-    terms = limits_of(network, deposit, per_day, max_gas_price)
+        starts = WorkflowStarts((timed_schedule,))
+    account = await open_schedule_account(await context.payer())
+    terms = parse_limits(network, deposit, per_day, max_gas_price)
     schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
     show(output, "", await schedule_creator.create(starts, again))
 
@@ -136,59 +141,61 @@ async def list_(
     output: Output = Format.table,
 ) -> None:
     """List the account's schedules with their next occurrence and remaining deposit."""
-    account = await with_schedules(await context.payer())
+    account = await open_schedule_account(await context.payer())
     overviews = *await account.schedules.overview(), *await account.schedules.event_overview()
     shown_schedules = [
         overview
         for overview in overviews
-        if all or (overview.owner == account.address and state(overview) != "ended")
+        if all or (overview.owner == account.address and schedule_state(overview) != "ended")
     ]
     now = (await account.chain.head()).timestamp
-    rows = [row(await account.schedules.named(overview)) for overview in shown_schedules]
+    rows = [schedule_row(await account.schedules.add_trigger_names(overview)) for overview in shown_schedules]
     empty_message = "There is no schedule yet: create one with `hourglass schedule create`."
     show(output, "" if rows else empty_message, rows)
-    warn(shown_schedules, now)
+    warn_about_low_deposits(shown_schedules, now)
 
 
 @app.command(name="show")
 async def show_(context: Context, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
-    account = await with_schedules(await context.payer())
+    account = await open_schedule_account(await context.payer())
     schedules, deliveries = account.schedules, await open_deliveries(account.chain, account.network.chain)
     found, timed = (
-        await during("Querying the chain", inquire(schedules, address_of(address), deliveries)),
+        await await_with_progress(
+            "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
+        ),
         None,
     )
     if not found.stands.is_for_events:
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
-    show_one(output, details(found, timed))
+    show_record(output, schedule_details(found, timed))
 
 
 @app.command()
 async def pause(context: AccountContext, address: ScheduleAddress) -> None:
     """Pause a schedule until it is resumed."""
-    account = await with_schedules(await context.payer())
-    await account.as_owner(address, "setPaused", True)
-    note("The schedule is paused.")
+    account = await open_schedule_account(await context.payer())
+    await account.send_owner_call(address, "setPaused", True)
+    print_note("The schedule is paused.")
 
 
 @app.command()
 async def resume(context: AccountContext, address: ScheduleAddress) -> None:
     """Resume a paused schedule at its next occurrence. Occurrences during the pause are skipped."""
-    account = await with_schedules(await context.payer())
-    await account.as_owner(address, "setPaused", False)
-    note("The schedule is active again.")
+    account = await open_schedule_account(await context.payer())
+    await account.send_owner_call(address, "setPaused", False)
+    print_note("The schedule is active again.")
 
 
 @app.command(name="run-now")
 async def run_now(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Start an extra execution now. The account pays for gas, and the fee is paid from the schedule's deposit."""
-    account = await with_schedules(await context.payer())
-    receipt = await account.as_owner(address, "startNow")
+    account = await open_schedule_account(await context.payer())
+    receipt = await account.send_owner_call(address, "startNow")
     (started,) = (
         logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
     )
-    show_one(output, {"execution": "0x" + started.execution_id.hex()})
+    show_record(output, {"execution": "0x" + started.execution_id.hex()})
 
 
 @app.command()
@@ -198,32 +205,34 @@ async def deposit(
     amount: Annotated[str, typer.Argument(help="The amount in ether.")],
 ) -> None:
     """Add ether to a schedule's deposit. Any account may do this."""
-    account = await with_schedules(await context.payer())
-    await account.send(CallContract(address_of(address), b"", ETHER.parsed(amount, "AMOUNT")))
-    note("The amount was added.")
+    account = await open_schedule_account(await context.payer())
+    await account.send(
+        CallContract(parse_address_argument(address), b"", ETHER.parse_amount(amount, "AMOUNT"))
+    )
+    print_note("The amount was added.")
 
 
 @app.command()
 async def limit(
     context: AccountContext,
     address: ScheduleAddress,
-    per_day: PerDay = None,
-    max_gas_price: MaxGasPrice = None,
+    per_day: PerDayOption = None,
+    max_gas_price: MaxGasPriceOption = None,
     runs: Annotated[
         int | None, typer.Option(min=0, help="The remaining number of occurrences to start.")
     ] = None,
 ) -> None:
     """Change a schedule's spending limits and its number of occurrences."""
-    account = await with_schedules(await context.payer())
-    current = await account.schedules.limits(address_of(address))
+    account = await open_schedule_account(await context.payer())
+    current = await account.schedules.limits(parse_address_argument(address))
     changed = Limits(
-        current.per_day_wei if per_day is None else ETHER.parsed(per_day, "--per-day"),
+        current.per_day_wei if per_day is None else ETHER.parse_amount(per_day, "--per-day"),
         current.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
         current.runs if runs is None else runs,
     )
-    await print_shortages_of(account, address_of(address), changed)
-    await account.as_owner(address, "setLimits", changed.as_tuple())
-    note("The schedule's limits were changed.")
+    await print_funding_warnings_for(account, parse_address_argument(address), changed)
+    await account.send_owner_call(address, "setLimits", changed.as_tuple())
+    print_note("The schedule's limits were changed.")
 
 
 @app.command()
@@ -232,23 +241,23 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
 
     Only the workflow's creator can run this command.
     """
-    account = await with_schedules(await context.payer())
-    schedule = await account.schedules.one(address_of(address))
+    account = await open_schedule_account(await context.payer())
+    schedule = await account.schedules.get_overview(parse_address_argument(address))
     if schedule.creator != account.address:
         raise invalid_config(
             f"{schedule.creator} has registered {schedule.workflow!r}: only that account can do this."
         )
     deliveries = await require_deliveries(account.chain, account.network.chain)
-    await account.send(deliveries.trusting(schedule.schedule))
-    note("Consumers accept this schedule's executions from now on.")
+    await account.send(deliveries.build_set_starter_call(schedule.schedule))
+    print_note("Consumers accept this schedule's executions from now on.")
 
 
 @app.command()
 async def delete(context: AccountContext, address: ScheduleAddress) -> None:
     """End a schedule, and withdraw the rest of its deposit."""
-    account = await with_schedules(await context.payer())
-    current = await account.schedules.limits(address_of(address))
+    account = await open_schedule_account(await context.payer())
+    current = await account.schedules.limits(parse_address_argument(address))
     ended = Limits(current.per_day_wei, current.max_gas_price_wei, 0)
-    await account.as_owner(address, "setLimits", ended.as_tuple())
-    await account.as_owner(address, "withdraw", EVERYTHING)
-    note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
+    await account.send_owner_call(address, "setLimits", ended.as_tuple())
+    await account.send_owner_call(address, "withdraw", WITHDRAW_ALL)
+    print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")

@@ -11,32 +11,32 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.refusals import invalid_config, unknown_name
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.schedule.account import ScheduleAccount
-from hourglass.cli.schedule.money import print_shortages
-from hourglass.cli.schedule.rows import row
+from hourglass.cli.schedule.money import print_funding_warnings
+from hourglass.cli.schedule.rows import schedule_row
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.calls import schedule_of
+from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import Limits, Overview
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, ether, is_active
-from hourglass.project.contract_addresses import require_own_chain
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether, is_active
+from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.schedules import Schedule
-from hourglass.workflow.start_rules import LargeEvent
+from hourglass.workflow.start_rules import MinimumAmountEvent
 from hourglass.workflow.starting_event import AwaitedResult, ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 POLL_S = 0.5
-DAYS_OF_DEPOSIT = 10
+DEFAULT_DEPOSIT_DAYS = 10
 """The default daily spending limit is the deposit divided by this number."""
 
 
 @dataclass(frozen=True, slots=True)
-class Starts:
+class WorkflowStarts:
     """The timed schedules, chain events and other workflows' results that start a workflow."""
 
     times: tuple[Schedule, ...]
@@ -44,7 +44,7 @@ class Starts:
     results: tuple[AwaitedResult, ...] = ()
 
     @classmethod
-    def written_in(cls, workflow: Workflow) -> "Starts":
+    def from_workflow(cls, workflow: Workflow) -> "WorkflowStarts":
         """Collect the schedules, events and awaited results that a workflow's code declares."""
         return cls(tuple(workflow.schedules), tuple(workflow.awaited), tuple(workflow.awaited_results))
 
@@ -53,7 +53,7 @@ class Starts:
 
 
 @dataclass(frozen=True, slots=True)
-class _Planned:
+class _PlannedSchedule:
     """A planned schedule: the call that creates it, and the address of an identical existing schedule, if any."""
 
     call: CallContract
@@ -76,7 +76,7 @@ class ScheduleCreator:
     deposit_wei: int
     """The deposit of each schedule."""
 
-    async def _registered(self) -> RegisteredWorkflow:
+    async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
         found = await self.account.chain.latest_workflow(self.creator, self.workflow)
         if found is None:
@@ -85,23 +85,23 @@ class ScheduleCreator:
             )
         return found
 
-    async def create(self, starts: Starts, again: bool = False) -> list[dict[str, Any]]:
+    async def create(self, starts: WorkflowStarts, again: bool = False) -> list[dict[str, Any]]:
         """Create the schedules, and return a table row for each. Identical existing schedules are reused unless
         `again`.
         """
-        workflow = await self._registered()
-        await self._require_amounts(starts.events)
-        planned = await self._planned(starts, () if again else await self._active_schedules())
-        await self._check_money(workflow, [plan for plan in planned if plan.existing is None])
+        workflow = await self._latest_workflow()
+        await self._require_at_least_support(starts.events)
+        planned = await self._plan(starts, () if again else await self._active_schedules())
+        await self._check_funds(workflow, [plan for plan in planned if plan.existing is None])
         return [await self._create(plan) for plan in planned]
 
-    async def _planned(self, starts: Starts, existing: Sequence[Overview]) -> list[_Planned]:
+    async def _plan(self, starts: WorkflowStarts, existing: Sequence[Overview]) -> list[_PlannedSchedule]:
         schedules, now = self.account.schedules, (await self.account.chain.head()).timestamp
         planned, terms = [], (self.creator, self.workflow)
         for schedule in starts.times:
             limits = replace(self.limits, runs=schedule.runs)
             call = schedules.create(*terms, schedule, limits, now, self.deposit_wei)
-            planned.append(_Planned(call, await self._find_equal(schedule, call, existing), schedule))
+            planned.append(_PlannedSchedule(call, await self._find_equal(schedule, call, existing), schedule))
         awaited: list[tuple[ChainEvent | ResultEvent, str]] = [(event, "") for event in starts.events]
         for result in starts.results:
             # Keep the name locally, because the other workflow may not be registered on-chain yet.
@@ -109,23 +109,23 @@ class ScheduleCreator:
             awaited.append((completed, f"result of {result.workflow}: {result.phase}"))
         for event, name in awaited:
             call = schedules.create_for_events(*terms, event, self.limits, self.deposit_wei)
-            require_own_chain(call.data, self.account.chain.chain_id)
-            planned.append(_Planned(call, await self._find_for_event(event, existing), name=name))
+            check_addresses_match_chain(call.data, self.account.chain.chain_id)
+            planned.append(_PlannedSchedule(call, await self._find_for_event(event, existing), name=name))
         return planned
 
-    async def _create(self, planned: _Planned) -> dict[str, Any]:
+    async def _create(self, planned: _PlannedSchedule) -> dict[str, Any]:
         schedules, address = self.account.schedules, planned.existing
         if address is None:
             address = await schedules.created_in((await self.account.send(planned.call)).tx_hash)
         else:
-            note(
+            print_note(
                 f"{address} has the same terms, so no new schedule was created. Use --again to create another."
             )
-        await self._trust(address)
-        fields = row(await schedules.one(address))
+        await self._authorize_starter(address)
+        fields = schedule_row(await schedules.get_overview(address))
         return fields | {"every": planned.name} if planned.name else fields
 
-    async def _check_money(self, workflow: RegisteredWorkflow, new: Sequence[_Planned]) -> None:
+    async def _check_funds(self, workflow: RegisteredWorkflow, new: Sequence[_PlannedSchedule]) -> None:
         """Print the total deposit, and warn about limits that are too low.
 
         Raises ConfigError if the account cannot pay the deposits.
@@ -133,37 +133,39 @@ class ScheduleCreator:
         chain, payer = self.account.chain, self.account.address
         total, balance = len(new) * self.deposit_wei, await chain.balance(payer)
         if len(new) > 1:
-            note(f"{len(new)} schedules get {ether(self.deposit_wei)} each: {ether(total)}.")
+            print_note(
+                f"{len(new)} schedules get {format_ether(self.deposit_wei)} each: {format_ether(total)}."
+            )
         if balance < total:
-            detail = f"{payer} has {ether(balance)}, and the deposits are {ether(total)}."
+            detail = f"{payer} has {format_ether(balance)}, and the deposits are {format_ether(total)}."
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
         for plan in new:
-            await print_shortages(chain, workflow, payer, plan.schedule, self.limits, self.deposit_wei)
+            await print_funding_warnings(chain, workflow, payer, plan.schedule, self.limits, self.deposit_wei)
 
-    async def _trust(self, schedule: Address) -> None:
+    async def _authorize_starter(self, schedule: Address) -> None:
         """Authorize the schedule as a starter, so that consumers accept its executions.
 
         Only the workflow's creator can do this. For any other account, print a warning instead.
         """
         deliveries = await open_deliveries(self.account.chain, self.account.network.chain)
-        if deliveries is None or await deliveries.starts_for(self.creator, schedule):
+        if deliveries is None or await deliveries.is_sponsored_starter(self.creator, schedule):
             return
         if self.creator == self.account.address:
-            await self.account.send(deliveries.trusting(schedule))
+            await self.account.send(deliveries.build_set_starter_call(schedule))
             return
-        workflow = await self._registered()
+        workflow = await self._latest_workflow()
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
             consumer = await deliveries.consumer_of(workflow.workflow_id, index)
             if consumer is not None:
-                note(
+                print_note(
                     f"! {consumer.account} rejects the results of this schedule's executions until {self.creator} "
                     f"runs `hourglass schedule trust {schedule}`."
                 )
                 return
 
-    async def _require_amounts(self, events: Sequence[ChainEvent]) -> None:
+    async def _require_at_least_support(self, events: Sequence[ChainEvent]) -> None:
         """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract does not support it."""
-        if not any(isinstance(event, LargeEvent) for event in events):
+        if not any(isinstance(event, MinimumAmountEvent) for event in events):
             return
         schedules = self.account.schedules
         try:
@@ -200,8 +202,8 @@ class ScheduleCreator:
         self, wanted: Schedule, call: CallContract, known: Sequence[Overview]
     ) -> Address | None:
         """Return the address of an existing schedule with the same timing and payload, or None."""
-        _, (terms, _) = load_contract("Schedules").called(call.data)
-        _, _, requested = schedule_of(terms, wanted.runs)
+        _, (terms, _) = load_contract("Schedules").decode_call(call.data)
+        _, _, requested = decode_terms(terms, wanted.runs)
         for overview in known:
             if overview.is_for_events or overview.starts != requested.when:
                 continue
@@ -216,7 +218,7 @@ class ScheduleCreator:
     ) -> Address | None:
         """Return the address of an existing schedule for the same event, or None."""
         topics = tuple(topic if any(topic) else None for topic in wanted.topics)
-        at_least = wanted.at_least if isinstance(wanted, LargeEvent) else 0
+        at_least = wanted.at_least if isinstance(wanted, MinimumAmountEvent) else 0
         for overview in known:
             if overview.awaits is None or (overview.awaits.emitter, overview.awaits.topics) != (
                 wanted.emitter,
@@ -228,11 +230,13 @@ class ScheduleCreator:
         return None
 
 
-def limits_of(
+def parse_limits(
     network: NetworkConfig, deposit: str, per_day: str | None, max_gas_price_gwei: float | None
 ) -> tuple[Limits, int]:
     """Parse the options into spending limits and a deposit in wei. Raises ConfigError(INVALID_CONFIG)."""
-    deposit_wei = ETHER.parsed(deposit, "--deposit")
+    deposit_wei = ETHER.parse_amount(deposit, "--deposit")
     price = network.chain.max_fee_gwei if max_gas_price_gwei is None else max_gas_price_gwei
-    per_day_wei = deposit_wei // DAYS_OF_DEPOSIT if per_day is None else ETHER.parsed(per_day, "--per-day")
+    per_day_wei = (
+        deposit_wei // DEFAULT_DEPOSIT_DAYS if per_day is None else ETHER.parse_amount(per_day, "--per-day")
+    )
     return Limits(per_day_wei, int(price * WEI_PER_GWEI)), deposit_wei

@@ -5,18 +5,18 @@ from contextlib import suppress
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.overviews import START_GAS
 from hourglass.extensions.schedules.contracts.port import Limits
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, ether
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Schedule, due_per_day
+from hourglass.workflow.schedules import Schedule, occurrences_per_day
 
 
-async def print_shortages(
+async def print_funding_warnings(
     chain: EvmChain,
     workflow: RegisteredWorkflow,
     payer: Address,
@@ -33,25 +33,29 @@ async def print_shortages(
             price = await vault.quote(workflow.workflow_id, payer, payload, len(workflow.definition.phases))
             fee_wei = price.amount if price.token is None else 0
     start_wei = START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei
-    starts_per_day = 1.0 if schedule is None else due_per_day(schedule)
-    for warning in shortages(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
-        note(f"! {warning}")
+    starts_per_day = 1.0 if schedule is None else occurrences_per_day(schedule)
+    for warning in funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
+        print_note(f"! {warning}")
 
 
-async def print_shortages_of(account: ScheduleAccount, schedule_address: Address, limits: Limits) -> None:
+async def print_funding_warnings_for(
+    account: ScheduleAccount, schedule_address: Address, limits: Limits
+) -> None:
     """Print funding warnings for an existing schedule, assuming the given new limits."""
-    overview = await account.schedules.one(schedule_address)
+    overview = await account.schedules.get_overview(schedule_address)
     workflow = await account.chain.latest_workflow(overview.creator, overview.workflow)
     if workflow is not None and limits.runs:
         terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
-        await print_shortages(account.chain, workflow, schedule_address, terms, limits, overview.balance_wei)
+        await print_funding_warnings(
+            account.chain, workflow, schedule_address, terms, limits, overview.balance_wei
+        )
 
 
-def shortages(
+def funding_warnings(
     starts_per_day: float, start_wei: int, gas_price_wei: int, limits: Limits, deposit_wei: int
 ) -> Iterator[str]:
     """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O."""
-    per_day_wei, start_cost = limits.per_day_wei, ether(start_wei)
+    per_day_wei, start_cost = limits.per_day_wei, format_ether(start_wei)
     if gas_price_wei > limits.max_gas_price_wei:
         current_gwei, max_gwei = gas_price_wei / WEI_PER_GWEI, limits.max_gas_price_wei / WEI_PER_GWEI
         yield (
@@ -59,11 +63,11 @@ def shortages(
             "(--max-gas-price)."
         )
     if deposit_wei < start_wei:
-        yield f"The deposit of {ether(deposit_wei)} may not pay for a start, which costs about {start_cost}."
+        yield f"The deposit of {format_ether(deposit_wei)} may not pay for a start, which costs about {start_cost}."
     if per_day_wei < start_wei:
-        yield f"The schedule may spend {ether(per_day_wei)} a day (--per-day), but a start costs about {start_cost}."
+        yield f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), but a start costs about {start_cost}."
     elif per_day_wei < starts_per_day * start_wei:
         yield (
-            f"The schedule may spend {ether(per_day_wei)} a day (--per-day), which pays for about "
+            f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), which pays for about "
             f"{per_day_wei // start_wei:,} of {starts_per_day:,.0f} starts. The others wait for the next day (UTC)."
         )

@@ -4,28 +4,30 @@ from typing import Any
 
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.sending import quiet_payer
-from hourglass.cli.schedule.account import with_schedules
-from hourglass.cli.schedule.creating import ScheduleCreator, Starts, limits_of
+from hourglass.cli.schedule.account import open_schedule_account
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
 from hourglass.client.registering import register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_for
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
 from hourglass.workflow.authoring import Workflow
 
 
-async def run_written(network: NetworkConfig, workflow: Workflow, ether: str) -> list[dict[str, Any]]:
+async def start_declared_schedules(
+    network: NetworkConfig, workflow: Workflow, ether: str
+) -> list[dict[str, Any]]:
     """Register a workflow with the network file's account, and create the schedules that its code declares.
 
     Each timed schedule also starts one execution immediately.
     """
     async with quiet_payer(network) as payer:
-        account, definition = await with_schedules(payer), workflow.compile()
+        account, definition = await open_schedule_account(payer), workflow.compile()
         deliveries = await deliveries_for(definition, payer.chain, network.chain)
         reports = await reports_for(definition, payer.chain, network.chain)
         await register(payer.chain, payer.sender, definition, deliveries=deliveries, reports=reports)
-        terms = limits_of(network, ether, None, None)
+        terms = parse_limits(network, ether, None, None)
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)
-        rows = await creator.create(Starts.written_in(workflow), again=True)
+        rows = await creator.create(WorkflowStarts.from_workflow(workflow), again=True)
         for schedule_row in rows[: len(workflow.schedules)]:
             # Start now, so that someone trying the project does not have to wait for the first occurrence.
-            await account.as_owner(schedule_row["schedule"], "startNow")
+            await account.send_owner_call(schedule_row["schedule"], "startNow")
         return rows

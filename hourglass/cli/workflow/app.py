@@ -14,26 +14,26 @@ from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
     PhaseName,
-    Spec,
-    address_of,
-    data_of,
-    execution_of,
-    payload_of,
+    WorkflowSpecArgument,
+    parse_address_argument,
+    parse_execution_id,
+    parse_hex_option,
+    parse_payload,
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
-from hourglass.cli.common.output import Format, Output, show_one
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.graph import graph
 from hourglass.errors import HourglassError
 
 app = typer.Typer()
 
-MaxFee = Annotated[
+MaxFeeOption = Annotated[
     str | None,
     typer.Option(help="The maximum fee to pay, in ether or in whole units of the fee vault's token."),
 ]
@@ -41,7 +41,7 @@ MaxFee = Annotated[
 
 @app.command()
 async def validate(
-    spec: Spec,
+    spec: WorkflowSpecArgument,
     trigger_source: Annotated[
         list[str] | None,
         typer.Option(
@@ -73,8 +73,11 @@ async def validate(
     # Import lazily: only this command and `workflow register` need the code review modules.
     from hourglass.cli.workflow.review import as_json, print_review, review_workflow
 
-    triggers, network_config = tuple(map(address_of, trigger_source or ())), load_network_if_any(network)
-    report = await during("Checking", review_workflow(spec, triggers, creator, network_config))
+    triggers, network_config = (
+        tuple(map(parse_address_argument, trigger_source or ())),
+        load_network_if_any(network),
+    )
+    report = await await_with_progress("Checking", review_workflow(spec, triggers, creator, network_config))
     if output is Format.json:
         typer.echo(json.dumps(as_json(report), indent=2))
     else:
@@ -88,7 +91,7 @@ app.command()(graph)
 @app.command()
 async def register(
     context: Context,
-    spec: Spec,
+    spec: WorkflowSpecArgument,
     trigger_source: Annotated[
         list[str] | None,
         typer.Option(help="An address that may trigger conditional phases. Repeatable."),
@@ -96,7 +99,7 @@ async def register(
     again: Annotated[
         bool, typer.Option("--again", help="Register a new version even if nothing has changed.")
     ] = False,
-    max_fee: MaxFee = None,
+    max_fee: MaxFeeOption = None,
     output: Output = Format.table,
 ) -> None:
     """Register a workflow on-chain. A changed definition is registered as the workflow's next version.
@@ -107,8 +110,8 @@ async def register(
     """
     from hourglass.cli.insurance.executions import print_fee
     from hourglass.cli.project.changes import review_contracts
-    from hourglass.cli.workflow.review import offline_findings, tell
-    from hourglass.cli.workflow.serving_operators import served
+    from hourglass.cli.workflow.review import offline_findings, print_warnings
+    from hourglass.cli.workflow.serving_operators import check_serving_operators
     from hourglass.client.registering import register
     from hourglass.extensions.delivery.contracts.consumers import deliveries_for
     from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
@@ -118,21 +121,25 @@ async def register(
     network = context.network
     workflow = load_workflow(spec)
     definition = workflow.compile()
-    triggers = tuple(map(address_of, trigger_source or ()))
-    tell(offline_findings(workflow, definition, triggers), definition)
+    triggers = tuple(map(parse_address_argument, trigger_source or ()))
+    print_warnings(offline_findings(workflow, definition, triggers), definition)
     payer = await context.payer()
     deliveries = await deliveries_for(definition, payer.chain, network.chain)
     deliveries_address = None if deliveries is None else deliveries.address
-    tell(await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition)
+    print_warnings(
+        await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition
+    )
     reports = await reports_for(definition, payer.chain, network.chain)
     destination_chain_ids = [chain.chain_id for chain in network.chains]
     options = triggers, max_fee, again, print_fee, deliveries, reports, destination_chain_ids
     registering = register(payer.chain, payer.sender, definition, *options)
-    registration = await during(f"Registering {definition.name}", registering)
+    registration = await await_with_progress(f"Registering {definition.name}", registering)
     with suppress(HourglassError):  # the workflow is already registered, so a failed check is not an error
-        tell(await served(payer.chain, network, definition, without=""), definition)
+        print_warnings(
+            await check_serving_operators(payer.chain, network, definition, without=""), definition
+        )
     if not registration.is_new:
-        note(
+        print_note(
             "Only the workflow's consumers have changed, so no new version was needed."
             if registration.gas_used
             else "The workflow is already registered and has not changed. Nothing was sent."
@@ -145,7 +152,7 @@ async def register(
         "definition hash": "0x" + registration.definition_hash.hex(),
         "gas used": registration.gas_used,
     }
-    show_one(output, fields | ({"fee": registration.fee} if registration.fee else {}))
+    show_record(output, fields | ({"fee": registration.fee} if registration.fee else {}))
 
 
 @app.command()
@@ -156,7 +163,7 @@ async def execute(
         str, typer.Option("--input", "-i", help="The payload: text, 0x-prefixed hex, or @FILE.")
     ] = "",
     creator: CreatorOption = None,
-    max_fee: MaxFee = None,
+    max_fee: MaxFeeOption = None,
     cover: Annotated[
         str | None,
         typer.Option(help="Insure the execution: the ether to receive if it fails. See `hourglass cover`."),
@@ -176,22 +183,22 @@ async def execute(
     cancelled, and with 4 if the wait times out.
     """
     from hourglass.cli.fees.app import wei_of
-    from hourglass.cli.insurance.executions import start_covered
-    from hourglass.cli.workflow.executing import newest, start_execution, wait_for_end
+    from hourglass.cli.insurance.executions import start_insured_execution
+    from hourglass.cli.workflow.executing import require_latest_workflow, start_execution, wait_for_end
 
-    payload, cover_wei = payload_of(input), 0 if cover is None else wei_of(cover)
+    payload, cover_wei = parse_payload(input), 0 if cover is None else wei_of(cover)
     payer = await context.payer()
     creator_address = context.address(creator)
     if cover_wei:
-        registered = await newest(payer.chain, creator_address, name)
-        execution_id = await start_covered(payer, registered, payload, cover_wei, max_fee)
+        registered = await require_latest_workflow(payer.chain, creator_address, name)
+        execution_id = await start_insured_execution(payer, registered, payload, cover_wei, max_fee)
     else:
         starting = start_execution(payer, name, payload, creator_address, max_fee)
-        execution_id = await during(f"Starting {name}", starting)
+        execution_id = await await_with_progress(f"Starting {name}", starting)
     if wait:
-        note(f"Execution 0x{execution_id.hex()} has started.")
+        print_note(f"Execution 0x{execution_id.hex()} has started.")
         raise typer.Exit(await wait_for_end(payer.chain, execution_id, patience_s, output))
-    show_one(output, {"execution": "0x" + execution_id.hex()})
+    show_record(output, {"execution": "0x" + execution_id.hex()})
 
 
 @app.command()
@@ -220,10 +227,10 @@ async def trigger(
     --approvals or the network's aggregators, and events from the chain's logs since the phase started waiting. The
     contract then evaluates the condition.
     """
-    from hourglass.cli.workflow.triggers import GivenData, trigger_phase
+    from hourglass.cli.workflow.triggers import TriggerInput, trigger_phase
 
-    given = GivenData(data, price, approvals)
-    show_one(output, await trigger_phase(context, execution_of(execution), phase, given))
+    given = TriggerInput(data, price, approvals)
+    show_record(output, await trigger_phase(context, parse_execution_id(execution), phase, given))
 
 
 @app.command()
@@ -263,14 +270,14 @@ async def approve(
 
     wallet = None
     if signature is not None or signer is not None:
-        account = None if signer is None else address_of(signer)
-        wallet = WalletSignature(data_of(signature or "0x", "--signature"), account)
+        account = None if signer is None else parse_address_argument(signer)
+        wallet = WalletSignature(parse_hex_option(signature or "0x", "--signature"), account)
     if not typed_data:
-        show_one(output, await approve_phase(context, execution_of(execution), phase, send, wallet))
+        show_record(output, await approve_phase(context, parse_execution_id(execution), phase, send, wallet))
     elif wallet is not None or send:
         raise invalid_config("--typed-data only prints what to sign: omit --signature, --signer and --send.")
     else:
-        show_one(Format.json, await typed_data_of(context, execution_of(execution), phase))
+        show_record(Format.json, await typed_data_of(context, parse_execution_id(execution), phase))
 
 
 @app.command()
@@ -284,7 +291,7 @@ async def cancel(
     """
     from hourglass.cli.workflow.triggers import cancel_execution
 
-    show_one(output, await cancel_execution(context, execution_of(execution)))
+    show_record(output, await cancel_execution(context, parse_execution_id(execution)))
 
 
 @app.command()
@@ -309,10 +316,10 @@ async def deliver(
     Delivery is permissionless, and the consumer acts on each result only once. The call is simulated first, so a revert
     costs nothing. Exits with 1 if the consumer rejects the result.
     """
-    from hourglass.cli.workflow.deliver import deliver_elsewhere, deliver_result
+    from hourglass.cli.workflow.deliver import deliver_cross_chain, deliver_result
 
-    phase_key = execution_of(execution), phase
+    phase_key = parse_execution_id(execution), phase
     if on_chain is None:
-        show_one(output, await deliver_result(context, *phase_key))
+        show_record(output, await deliver_result(context, *phase_key))
     else:
-        show_one(output, await deliver_elsewhere(context, *phase_key, on_chain))
+        show_record(output, await deliver_cross_chain(context, *phase_key, on_chain))

@@ -4,7 +4,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.records.approvals import approvals_of
+from hourglass.records.approvals import multisig_conditions
 from hourglass.workflow import abi
 from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, SIGNATURE_BYTES
 from hourglass.workflow.definition import WorkflowDefinition
@@ -12,9 +12,9 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
 
 RULE = "contract_approver"
-DELEGATION = bytes.fromhex("ef0100")
+DELEGATION_PREFIX = bytes.fromhex("ef0100")
 """The code prefix of an EIP-7702 delegated account. Such an account can still sign with its key."""
-KEYS_ONLY = (
+KEYS_ONLY_MESSAGE = (
     "this network's TriggerConditions accepts approvals from keys only. Upgrade the state machine to 0.6.0 "
     "(`hourglass deploy upgrade`), or list a key."
 )
@@ -36,18 +36,20 @@ async def check_approvers(chain: EvmChain, definition: WorkflowDefinition) -> li
     """Return a finding for each approver that is a contract. Raises ChainError."""
     findings = []
     for index, phase in enumerate(definition.phases):
-        for approver in dict.fromkeys(signer for leaf in approvals_of(phase) for signer in leaf.signers):
+        for approver in dict.fromkeys(
+            signer for leaf in multisig_conditions(phase) for signer in leaf.signers
+        ):
             code = await chain.code(approver)
-            if code and not code.startswith(DELEGATION):
-                severity, verdict = await _judge(chain, approver)
+            if code and not code.startswith(DELEGATION_PREFIX):
+                severity, verdict = await _probe_approver(chain, approver)
                 text = f"Approver {approver} is a contract, {verdict}"
                 findings.append(Finding(severity, RULE, text, PhaseIndex(index)))
     return findings
 
 
-async def _judge(chain: EvmChain, approver: Address) -> tuple[Severity, str]:
+async def _probe_approver(chain: EvmChain, approver: Address) -> tuple[Severity, str]:
     if not await supports_contract_approvals(chain):
-        return Severity.WARNING, f"but {KEYS_ONLY}"
+        return Severity.WARNING, f"but {KEYS_ONLY_MESSAGE}"
     # ERC-1271 has no feature detection. An implementation responds to a blank signature with a value or a revert
     # reason.
     probe = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (bytes(WORD_BYTES), bytes(SIGNATURE_BYTES)))

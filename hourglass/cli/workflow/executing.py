@@ -8,20 +8,20 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.results import result_of
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, readable, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, format_result, show_record
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import unknown_name
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.client.connection import Connection
-from hourglass.client.execution import start, until_ended
+from hourglass.client.execution import start, wait_until_ended
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 POLL_S = 0.1
-EVENT_S = 10.0
+RESULT_EVENT_TIMEOUT_S = 10.0
 """How long to wait for the event that carries a result. The endpoint may lag or may have pruned the log."""
 
 
@@ -32,11 +32,11 @@ async def start_execution(
 
     Raises ConfigError(UNKNOWN_NAME) or ConfigError(FEE_NOT_MET).
     """
-    workflow = await newest(payer.chain, creator or payer.address, name)
+    workflow = await require_latest_workflow(payer.chain, creator or payer.address, name)
     return await start(payer.chain, payer.sender, workflow, payload, max_fee, print_fee)
 
 
-async def newest(chain: EvmChain, creator: Address, name: str) -> RegisteredWorkflow:
+async def require_latest_workflow(chain: EvmChain, creator: Address, name: str) -> RegisteredWorkflow:
     """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
     workflow = await chain.latest_workflow(creator, name)
     if workflow is None:
@@ -51,22 +51,22 @@ async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: fl
     execution_hex = f"0x{execution_id.hex()}"
     try:
         async with asyncio.timeout(timeout_s):
-            with working("Waiting for the execution to end"):
-                view = await until_ended(Connection(chain, None, POLL_S), execution_id)
+            with show_progress("Waiting for the execution to end"):
+                view = await wait_until_ended(Connection(chain, None, POLL_S), execution_id)
     except asyncio.CancelledError:
-        note(f"The execution continues. → hourglass status {execution_hex} --watch")
+        print_note(f"The execution continues. → hourglass status {execution_hex} --watch")
         raise
     except TimeoutError:
         message = f"The execution did not end within {timeout_s:.0f} s, and continues."
-        note(f"{message} → hourglass status {execution_hex} --watch")
+        print_note(f"{message} → hourglass status {execution_hex} --watch")
         return Exit.TIMEOUT
     completed = view.status is ExecutionStatus.COMPLETED
     result = await last_result(chain, view) if completed else {"result": ""}
     if output is Format.table:
-        result = {**result, "result": readable(result["result"])}
-    show_one(output, {"execution": execution_hex, "status": view.status.name, **result})
+        result = {**result, "result": format_result(result["result"])}
+    show_record(output, {"execution": execution_hex, "status": view.status.name, **result})
     if view.status is ExecutionStatus.FAILED:
-        note(f"→ hourglass why {execution_hex}")
+        print_note(f"→ hourglass why {execution_hex}")
     return Exit.FINE if completed else Exit.FAILED
 
 
@@ -78,9 +78,9 @@ async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
             continue
         with suppress(TimeoutError):
             # A long result is available only from its event, which a lagging endpoint may not have yet.
-            async with asyncio.timeout(EVENT_S):
+            async with asyncio.timeout(RESULT_EVENT_TIMEOUT_S):
                 read_result = partial(result_of, chain, view.execution_id, index, phase)
-                result = await Connection(chain, None, POLL_S).until(read_result)
+                result = await Connection(chain, None, POLL_S).poll_until(read_result)
                 return {"result": "0x" + result.hex()}
         return {"result": "", "result hash": "0x" + phase.result_hash.hex()}
     return {"result": ""}

@@ -9,8 +9,8 @@ import typer
 from hourglass.cli.common.arguments import CreatorOption
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.output import harmless
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import sanitize_for_terminal
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config
 
 if TYPE_CHECKING:
@@ -46,16 +46,16 @@ async def graph(
     from hourglass.workflow.drawing.svg import svg
 
     if ":" in workflow or workflow.endswith(".py"):
-        if context.named is not None:
+        if context.explicit_file is not None:
             # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
-            load_network(context.named)
+            load_network(context.explicit_file)
         definition = load_workflow(workflow).compile()
     else:
-        with working("Querying the chain"):
-            definition = await _registered(context, workflow, creator)
+        with show_progress("Querying the chain"):
+            definition = await _load_registered_definition(context, workflow, creator)
     text = mermaid(definition) if format is GraphFormat.mermaid else svg(definition)
     if out is None:
-        typer.echo(harmless(text), nl=False)
+        typer.echo(sanitize_for_terminal(text), nl=False)
         return
     try:
         out.write_text(text, "utf-8")
@@ -63,7 +63,9 @@ async def graph(
         raise invalid_config(f"--out {out}: {error.strerror}.") from error
 
 
-async def _registered(context: Context, name: str, creator: str | None) -> "WorkflowDefinition":
+async def _load_registered_definition(
+    context: Context, name: str, creator: str | None
+) -> "WorkflowDefinition":
     workflow = await context.workflow(name, creator)
     hash_only = await (await context.chain()).hash_only_phases(workflow.workflow_id) or frozenset()
     return workflow.definition.with_hash_only(hash_only)

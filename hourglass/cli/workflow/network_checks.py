@@ -16,7 +16,7 @@ from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, guess_storage_prices
 from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import RevertedError
-from hourglass.extensions.delivery.contracts.consumers import naming
+from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
@@ -24,7 +24,7 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
 
 GAS_RULE = "gas_cap"
-NO_PAYLOAD = b""
+EMPTY_PAYLOAD = b""
 """Prices and gas are estimated for an empty payload."""
 
 
@@ -96,8 +96,8 @@ class PlannedRegistration:
             text = "The registering account is unknown: set `key` in the network file, or use --creator."
             findings.append(Finding(Severity.WARNING, "no_creator", text))
         else:
-            findings += [await self._role(self.creator), *await self._paused()]
-            simulation_errors, costs = await _Simulation(self, self.creator, vault, prices).perform()
+            findings += [await self._check_creator_role(self.creator), *await self._check_paused()]
+            simulation_errors, costs = await _Simulation(self, self.creator, vault, prices).run()
             findings += [
                 finding
                 for finding in simulation_errors
@@ -111,7 +111,7 @@ class PlannedRegistration:
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
         return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.at(prices), costs)
 
-    async def _role(self, creator: Address) -> Finding:
+    async def _check_creator_role(self, creator: Address) -> Finding:
         machine, address = self.chain.machine, self.chain.state_machine
         (role,) = await self.chain.view(machine, address, "WORKFLOW_CREATOR_ROLE")
         (has_role,) = await self.chain.view(machine, address, "hasRole", role, str(creator))
@@ -123,7 +123,7 @@ class PlannedRegistration:
         )
         return Finding(Severity.ERROR, "AccessControlUnauthorizedAccount", text)
 
-    async def _paused(self) -> tuple[Finding, ...]:
+    async def _check_paused(self) -> tuple[Finding, ...]:
         (paused,) = await self.chain.view(self.chain.machine, self.chain.state_machine, "paused")
         text = "The state machine is paused: workflows cannot be registered or started until it is unpaused."
         return (Finding(Severity.ERROR, "EnforcedPause", text),) if paused else ()
@@ -145,18 +145,18 @@ async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> t
 class _Simulation:
     """Simulates registering and executing a workflow, including its fees, without sending transactions."""
 
-    question: PlannedRegistration
+    registration: PlannedRegistration
     creator: Address
     vault: FeeVault | None
     storage: StoragePrices
 
-    async def perform(self) -> tuple[tuple[Finding, ...], Costs]:
+    async def run(self) -> tuple[tuple[Finding, ...], Costs]:
         """Run the simulation, and return error findings and estimated costs. Raises ChainError."""
-        chain, workflow = self.question.chain, await self._next_id()
+        chain, workflow = self.registration.chain, await self._next_id()
         try:
             prices = await self._prices(workflow)
         except RevertedError as error:
-            return (_refusal("The fee vault's price", error),), Costs()
+            return (_revert_finding("The fee vault's price", error),), Costs()
         register_wei, execute_wei, approval_calls = 0, 0, tuple[Call, ...]()
         if self.vault is not None and prices is not None:
             total, currency = prices.register + prices.execute, prices.currency
@@ -168,20 +168,18 @@ class _Simulation:
                 )
             balance = await balance_of(chain, currency.token, self.creator)
             if balance < total:
-                text = (
-                    f"{self.creator} has {currency.shown(balance)}, but the fees are {currency.shown(total)}."
-                )
+                text = f"{self.creator} has {currency.format_amount(balance)}, but the fees are {currency.format_amount(total)}."
                 return (Finding(Severity.ERROR, "fees", text),), Costs(prices=prices)
-        register = RegisterWorkflow(self.question.definition, self.question.triggers, register_wei)
-        execute = ExecuteWorkflow(workflow, NO_PAYLOAD, execute_wei)
-        hashes, consumers = await self._hashes(workflow), self._consumers(workflow)
+        register = RegisterWorkflow(self.registration.definition, self.registration.triggers, register_wei)
+        execute = ExecuteWorkflow(workflow, EMPTY_PAYLOAD, execute_wei)
+        hashes, consumers = await self._hash_only_calls(workflow), self._consumer_calls(workflow)
         calls = (*approval_calls, register, *hashes, *consumers, execute)
         outcomes = await simulate(chain, calls, self.creator)
         if outcomes is None:
             return await self._estimate(register, len(hashes), len(consumers), prices)
         registered, *others, executed = outcomes[len(approval_calls) :]
         if registered.refusal is not None:
-            return (_registration_refusal(registered.refusal),), Costs(prices=prices)
+            return (_registration_revert_finding(registered.refusal),), Costs(prices=prices)
         costs = Costs(
             registered.gas_used,
             sum(outcome.gas_used for outcome in others[len(hashes) :]),
@@ -192,25 +190,28 @@ class _Simulation:
         for name, outcome in zip((*names, "executeWorkflow"), (*others, executed), strict=True):
             # Report only the first revert, because it may cause the later calls to fail.
             if outcome.refusal is not None:
-                return (_refusal(name, outcome.refusal),), costs
-        return self._too_much_gas(registered.gas_used), replace(costs, execute_gas=executed.gas_used)
+                return (_revert_finding(name, outcome.refusal),), costs
+        return self._check_gas_cap(registered.gas_used), replace(costs, execute_gas=executed.gas_used)
 
-    async def _hashes(self, workflow: WorkflowId) -> tuple[Call, ...]:
+    async def _hash_only_calls(self, workflow: WorkflowId) -> tuple[Call, ...]:
         """Return the calls that enable hash-only result storage. Empty if no phase uses it or the contract lacks it."""
-        phases = self.question.definition.hash_only_phases
-        if not phases or await self.question.chain.hash_only_phases(NO_WORKFLOW) is None:
+        phases = self.registration.definition.hash_only_phases
+        if not phases or await self.registration.chain.hash_only_phases(NO_WORKFLOW) is None:
             return ()
         return (StoreHashesOnly(workflow, phases),)
 
-    def _consumers(self, workflow: WorkflowId) -> tuple[Call, ...]:
-        deliveries = self.question.deliveries
+    def _consumer_calls(self, workflow: WorkflowId) -> tuple[Call, ...]:
+        deliveries = self.registration.deliveries
         if deliveries is None:
             return ()
-        consumers = self.question.definition.consumers
-        return tuple(naming(deliveries, workflow, phase, consumer) for phase, consumer in consumers.items())
+        consumers = self.registration.definition.consumers
+        return tuple(
+            build_set_consumer_call(deliveries, workflow, phase, consumer)
+            for phase, consumer in consumers.items()
+        )
 
     async def _next_id(self) -> WorkflowId:
-        chain, name = self.question.chain, self.question.definition.name
+        chain, name = self.registration.chain, self.registration.definition.name
         latest = await chain.latest_workflow(self.creator, name)
         version = 1 if latest is None else latest.version + 1
         return workflow_id(chain.chain_id, chain.state_machine, self.creator, name, version)
@@ -219,9 +220,9 @@ class _Simulation:
         if self.vault is None:
             return None
         schedule = await self.vault.schedule()
-        phases = len(self.question.definition.phases)
-        quoted = await self.vault.quote(workflow, self.creator, NO_PAYLOAD, phases)
-        currency = await currency_of(self.question.chain, schedule.token)
+        phases = len(self.registration.definition.phases)
+        quoted = await self.vault.quote(workflow, self.creator, EMPTY_PAYLOAD, phases)
+        currency = await currency_of(self.registration.chain, schedule.token)
         return Prices(currency, schedule.workflow_fee, quoted.amount)
 
     async def _estimate(
@@ -232,19 +233,19 @@ class _Simulation:
         This is the fallback for endpoints that cannot simulate a sequence of calls.
         """
         try:
-            used = await self.question.chain.estimate_gas(register, self.creator)
+            used = await self.registration.chain.estimate_gas(register, self.creator)
         except RevertedError as error:
-            return (_registration_refusal(error),), Costs(prices=prices)
+            return (_registration_revert_finding(error),), Costs(prices=prices)
         costs = Costs(
             used,
             consumers * SET_CONSUMER.at(self.storage),
             hashes * STORE_HASHES.at(self.storage),
-            execution_gas(self.storage, len(self.question.definition.first_phases)),
+            execution_gas(self.storage, len(self.registration.definition.first_phases)),
             prices,
         )
-        return self._too_much_gas(used), costs
+        return self._check_gas_cap(used), costs
 
-    def _too_much_gas(self, used: int) -> tuple[Finding, ...]:
+    def _check_gas_cap(self, used: int) -> tuple[Finding, ...]:
         allowed = self.storage.gas_cap
         if used <= allowed:
             return ()
@@ -254,13 +255,13 @@ class _Simulation:
         return (Finding(Severity.ERROR, GAS_RULE, text),)
 
 
-def _registration_refusal(error: RevertedError) -> Finding:
+def _registration_revert_finding(error: RevertedError) -> Finding:
     if error.reason is not Reason.TOO_MUCH_GAS:
-        return _refusal("registerWorkflow", error)
+        return _revert_finding("registerWorkflow", error)
     text = "Registering needs more gas than a transaction may use: split the workflow."
     return Finding(Severity.ERROR, GAS_RULE, text)
 
 
-def _refusal(call: str, error: RevertedError) -> Finding:
+def _revert_finding(call: str, error: RevertedError) -> Finding:
     text = f"{call} would be refused: {error.reason.summary} {error.detail}"
     return Finding(Severity.ERROR, error.error_name, text)

@@ -11,17 +11,17 @@ from rich.text import Text
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.registration import require_hash_storage
-from hourglass.cli.common.arguments import address_of
-from hourglass.cli.common.network import paying_account
+from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.screen import err, marked, out
+from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
 from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
-from hourglass.cli.workflow.serving_operators import served
+from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_for
-from hourglass.extensions.delivery.contracts.receivers import REMEDY
+from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
-NO_SOURCE = (
+NO_TRIGGER_SOURCE_MESSAGE = (
     "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."
 )
 
@@ -77,10 +77,10 @@ async def review_workflow(
     offline = WorkflowReview(name, definition, findings, starts=starts, tolerances=tolerances)
     if network is None:
         return offline
-    creator_address = None if creator is None else address_of(creator)
+    creator_address = None if creator is None else parse_address_argument(creator)
     if creator_address is None and network.key is not None:
-        creator_address = paying_account(network).address
-    network_review = await _ask(network, definition, triggers, creator_address)
+        creator_address = load_paying_account(network).address
+    network_review = await _review_on_network(network, definition, triggers, creator_address)
     return replace(
         offline,
         findings=[*findings, *network_review.findings],
@@ -90,23 +90,23 @@ async def review_workflow(
     )
 
 
-async def _ask(
+async def _review_on_network(
     network: NetworkConfig,
     definition: WorkflowDefinition,
     triggers: tuple[Address, ...],
     creator: Address | None,
 ) -> RegistrationReview:
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
-        deliveries, missing = await _deliveries(chain, definition, network)
+        deliveries, missing = await _check_deliveries(chain, definition, network)
         network_review = await PlannedRegistration(chain, definition, triggers, creator, deliveries).review()
         contracts = await review_contracts(chain, definition, creator, deliveries)
-        others = (*missing, *contracts, *await _storage(chain, definition))
-        others += await _other_chains(chain, definition, network)
-        others += (*await served(chain, network, definition),)
+        others = (*missing, *contracts, *await _check_hash_storage(chain, definition))
+        others += await _check_destination_chains(chain, definition, network)
+        others += (*await check_serving_operators(chain, network, definition),)
         return replace(network_review, findings=(*network_review.findings, *others))
 
 
-async def _deliveries(
+async def _check_deliveries(
     chain: EvmChain, definition: WorkflowDefinition, network: NetworkConfig
 ) -> tuple[Address | None, tuple[Finding, ...]]:
     """Return the Deliveries contract's address, and findings about the workflow's deliveries.
@@ -122,17 +122,20 @@ async def _deliveries(
     exposed = [
         phase
         for phase, consumer in definition.consumers.items()
-        if await deliveries.lets_strangers_act(consumer.account)
+        if await deliveries.is_open_to_third_parties(consumer.account)
     ]
     return deliveries.address, tuple(
         Finding(
-            Severity.WARNING, "strangers_act", f"The phase's consumer was written for CRE: {REMEDY}.", phase
+            Severity.WARNING,
+            "strangers_act",
+            f"The phase's consumer was written for CRE: {UNPROTECTED_CONSUMER_WARNING}.",
+            phase,
         )
         for phase in exposed
     )
 
 
-async def _other_chains(
+async def _check_destination_chains(
     chain: EvmChain, definition: WorkflowDefinition, network: NetworkConfig
 ) -> tuple[Finding, ...]:
     """Check cross-chain delivery: report an error if `Reports` is missing, or a warning for each unlisted chain."""
@@ -155,7 +158,7 @@ async def _other_chains(
     )
 
 
-async def _storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Finding, ...]:
+async def _check_hash_storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Finding, ...]:
     try:
         await require_hash_storage(chain, definition)
     except ConfigError as error:
@@ -163,7 +166,7 @@ async def _storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Fin
     return ()
 
 
-def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
+def print_warnings(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
     """Print the findings that are warnings to stderr."""
     for finding in findings:
         if finding.severity.value != "warning":
@@ -171,7 +174,9 @@ def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
         prefix = (
             "" if finding.phase is None else f"phase {escape(repr(definition.phases[finding.phase].name))}: "
         )
-        err.print(marked(f"{MARKS['warning']} {prefix}{escape(finding.text)} [dim]({finding.rule})[/dim]"))
+        err.print(
+            parse_markup(f"{MARKS['warning']} {prefix}{escape(finding.text)} [dim]({finding.rule})[/dim]")
+        )
 
 
 def offline_findings(
@@ -182,7 +187,9 @@ def offline_findings(
     findings = list(review(workflow, definition))
     for index, phase in enumerate(definition.phases):
         if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
-            findings.append(Finding(Severity.WARNING, "no_trigger_source", NO_SOURCE, PhaseIndex(index)))
+            findings.append(
+                Finding(Severity.WARNING, "no_trigger_source", NO_TRIGGER_SOURCE_MESSAGE, PhaseIndex(index))
+            )
     in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
     findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
     return findings + unknown
@@ -277,11 +284,11 @@ def print_review(report: WorkflowReview) -> None:
     table.add_column("phase")
     table.add_column("findings", overflow="fold")
     names = report.network.names if report.network is not None else {}
-    overall = _lines(report.findings, None, names)
+    overall = _finding_lines(report.findings, None, names)
     if overall:
-        table.add_row("", marked("\n".join(overall)))
+        table.add_row("", parse_markup("\n".join(overall)))
     for index, phase in enumerate(report.definition.phases if report.definition else ()):
-        lines = _lines(report.findings, index, names)
+        lines = _finding_lines(report.findings, index, names)
         if report.answers is not None:
             lines.append(f"[dim]≈ {report.answers.submission_gas[index]:,} gas to submit its result[/dim]")
             if phase.is_stream and (phase.consumer or phase.remote_consumers):
@@ -301,23 +308,23 @@ def print_review(report: WorkflowReview) -> None:
         # ANY_STAKE is already reported as a warning
         if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:
             cell += f"\n{escape(tolerance.text)}"
-        table.add_row(marked(name), marked(cell))
+        table.add_row(parse_markup(name), parse_markup(cell))
     out.print(table)
     if report.answers is not None:
         _print_costs(report.answers.costs)
     elif report.definition is not None:
         out.print("Operator sets, roles and costs were not checked, as no network was given.", style="dim")
     errors, warnings = report.count("error"), report.count("warning")
-    out.print(f"{_counted(errors, 'error')}, {_counted(warnings, 'warning')}.")
+    out.print(f"{_pluralize(errors, 'error')}, {_pluralize(warnings, 'warning')}.")
 
 
 def _print_costs(costs: Costs) -> None:
     prices = costs.prices
     for label, gas, fee in (
-        ("Registering costs", costs.register_gas, prices and prices.currency.shown(prices.register)),
+        ("Registering costs", costs.register_gas, prices and prices.currency.format_amount(prices.register)),
         ("Then naming its consumers costs", costs.consumers_gas or None, None),
         ("Then storing results by their hash costs", costs.hashes_gas or None, None),
-        ("Executing costs", costs.execute_gas, prices and prices.currency.shown(prices.execute)),
+        ("Executing costs", costs.execute_gas, prices and prices.currency.format_amount(prices.execute)),
     ):
         parts = [f"{gas:,} gas"] if gas is not None else []
         parts += [f"a fee of {fee}"] if fee else []
@@ -325,18 +332,18 @@ def _print_costs(costs: Costs) -> None:
             out.print(f"{label} {' and '.join(parts)}")
 
 
-def _lines(findings: Sequence[Finding], phase: int | None, names: Mapping[str, str]) -> list[str]:
+def _finding_lines(findings: Sequence[Finding], phase: int | None, names: Mapping[str, str]) -> list[str]:
     """Format a phase's findings, most severe first, replacing operator addresses with their names."""
     phase_findings = [finding for finding in findings if finding.phase == phase]
     return [
-        _line(finding, names)
+        _format_finding(finding, names)
         for mark in MARKS
         for finding in phase_findings
         if finding.severity.value == mark
     ]
 
 
-def _line(finding: Finding, names: Mapping[str, str]) -> str:
+def _format_finding(finding: Finding, names: Mapping[str, str]) -> str:
     text = finding.text
     for address, name in names.items():
         text = text.replace(address, name)
@@ -344,5 +351,5 @@ def _line(finding: Finding, names: Mapping[str, str]) -> str:
     return f"{MARKS[finding.severity.value]} {escape(text)}{rule}"
 
 
-def _counted(number: int, noun: str) -> str:
+def _pluralize(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -17,18 +17,18 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight
 from messages.subjects import PHASES, agent_consumer, serves
 
-Serving = Mapping[Address, bool | None]
+ServingStatus = Mapping[Address, bool | None]
 """Maps each operator to True if its agent serves the workflow definition, False if not, or None if unknown."""
 
-MOST_AT_ONCE = 16
-BETWEEN_PULLS_S = 0.5
+MAX_CONCURRENT_QUERIES = 16
+RECHECK_DELAY_S = 0.5
 """The delay before checking an agent again. An agent briefly appears offline between two pull requests to the bus."""
-MOST_NAMED = 10
-UNKNOWN = "So it is unknown whether operators serve the workflow."
+MAX_LISTED_OPERATORS = 10
+NO_BUS_ADVICE = "So it is unknown whether operators serve the workflow."
 
 
-async def served(
-    chain: EvmChain, network: NetworkConfig, definition: WorkflowDefinition, without: str = UNKNOWN
+async def check_serving_operators(
+    chain: EvmChain, network: NetworkConfig, definition: WorkflowDefinition, without: str = NO_BUS_ADVICE
 ) -> tuple[Finding, ...]:
     """Return findings about how much stake serves the workflow. Empty if the bus cannot be read.
 
@@ -42,33 +42,37 @@ async def served(
     members = {
         operator.address for table in tables.values() if table is not None for operator in table.operators
     }
-    serving = await read_from_bus(network, lambda bus: who_serves(bus, members, definition), without)
-    return () if serving is None else judged(definition, sets, tables, serving)
+    serving = await read_from_bus(
+        network, lambda bus: query_serving_operators(bus, members, definition), without
+    )
+    return () if serving is None else evaluate_serving_stake(definition, sets, tables, serving)
 
 
-async def who_serves(
+async def query_serving_operators(
     bus: StreamReader, members: Iterable[Address], definition: WorkflowDefinition
-) -> Serving:
+) -> ServingStatus:
     """Query the bus to find out which of these operators' agents serve the workflow. Raises BusError."""
-    expected_hash, semaphore = definition_hash(definition), asyncio.Semaphore(MOST_AT_ONCE)
+    expected_hash, semaphore = definition_hash(definition), asyncio.Semaphore(MAX_CONCURRENT_QUERIES)
 
     async def ask(operator: Address) -> bool | None:
         async with semaphore:
-            consumer = await bus.last_seen(PHASES.name, agent_consumer(operator))
-            if consumer is not None and not consumer.listens:
-                await asyncio.sleep(BETWEEN_PULLS_S)
-                consumer = await bus.last_seen(PHASES.name, agent_consumer(operator))
-        return serves(consumer.notes, expected_hash) if consumer is not None and consumer.listens else False
+            consumer = await bus.consumer_state(PHASES.name, agent_consumer(operator))
+            if consumer is not None and not consumer.is_listening:
+                await asyncio.sleep(RECHECK_DELAY_S)
+                consumer = await bus.consumer_state(PHASES.name, agent_consumer(operator))
+        return (
+            serves(consumer.notes, expected_hash) if consumer is not None and consumer.is_listening else False
+        )
 
     operators = list(members)
     return dict(zip(operators, await asyncio.gather(*map(ask, operators)), strict=True))
 
 
-def judged(
+def evaluate_serving_stake(
     definition: WorkflowDefinition,
     sets: Iterable[OperatorSetId],
     tables: Mapping[OperatorSetId, AnyTable | None],
-    serving: Serving,
+    serving: ServingStatus,
 ) -> tuple[Finding, ...]:
     """Compare the stake that serves the workflow with each phase's threshold, and return the findings.
 
@@ -101,22 +105,22 @@ def judged(
         ]
         for index, phase in below_threshold:
             text = (
-                f"Operators with {_share(possible_stake, table)} of the stake serve this definition, but it needs "
+                f"Operators with {_format_share(possible_stake, table)} of the stake serve this definition, but it needs "
                 f"{phase.consensus_threshold / 100:.2f} %, so it would time out. These do not serve it: "
-                f"{_others(serving, table)}."
+                f"{_list_non_serving(serving, table)}."
             )
             findings.append(Finding(Severity.WARNING, "too_few_serve", text, index))
         if not below_threshold and confirmed_stake == possible_stake:
-            text = f"Operators with {_share(confirmed_stake, table)} of the stake of set {operator_set} serve it."
+            text = f"Operators with {_format_share(confirmed_stake, table)} of the stake of set {operator_set} serve it."
             findings.append(Finding(Severity.FINE, "served", text))
     return tuple(findings)
 
 
-def _share(weights: tuple[StakeWeight, ...], table: AnyTable) -> str:
+def _format_share(weights: tuple[StakeWeight, ...], table: AnyTable) -> str:
     return f"{100 * weights[0] / (table.total_weights[0] or 1):.1f} %"
 
 
-def _others(serving: Serving, table: AnyTable) -> str:
+def _list_non_serving(serving: ServingStatus, table: AnyTable) -> str:
     """List the operators that do not serve the workflow, largest stake first."""
     not_serving = [
         operator
@@ -124,5 +128,9 @@ def _others(serving: Serving, table: AnyTable) -> str:
         if serving.get(operator.address) is False and any(operator.weights)
     ]
     not_serving.sort(key=lambda operator: operator.weights, reverse=True)
-    listing = ", ".join(str(operator.address) for operator in not_serving[:MOST_NAMED])
-    return f"{listing} and {len(not_serving) - MOST_NAMED} more" if len(not_serving) > MOST_NAMED else listing
+    listing = ", ".join(str(operator.address) for operator in not_serving[:MAX_LISTED_OPERATORS])
+    return (
+        f"{listing} and {len(not_serving) - MAX_LISTED_OPERATORS} more"
+        if len(not_serving) > MAX_LISTED_OPERATORS
+        else listing
+    )

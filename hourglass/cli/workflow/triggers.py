@@ -15,41 +15,41 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.approvals import verified_approvals
 from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import PhaseView
-from hourglass.cli.common.arguments import data_of, executed_workflow, phase_of
+from hourglass.cli.common.arguments import fetch_execution_workflow, parse_hex_option, resolve_phase
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.network import token_of
+from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.progress import during
+from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.refusals import invalid_config
-from hourglass.cli.common.screen import note
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.executions.status import ask_for_approvals
-from hourglass.cli.insurance.executions import cancelling_covered
-from hourglass.cli.workflow.approver_checks import KEYS_ONLY, supports_contract_approvals
+from hourglass.cli.executions.status import fetch_network_approvals
+from hourglass.cli.insurance.executions import build_insured_cancel_call
+from hourglass.cli.workflow.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.reasons import Reason
-from hourglass.records.approvals import approvals_of, given_in
-from hourglass.secrets.files import decoded
+from hourglass.records.approvals import multisig_conditions, parse_approvals
+from hourglass.secrets.files import decode_text
 from hourglass.workflow.approval_encoding import (
     APPROVAL_GAS,
     contract_approval,
     decode_contract_approval,
-    normalized,
+    normalize_signature,
 )
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.definition_warnings import conditions_of
+from hourglass.workflow.definition_warnings import leaf_conditions
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.trigger_conditions import ChainEvent, DecidedByCode, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
-from hourglass.workflow.trigger_rules import approvers, chain_events, vetoers, watched_data
+from hourglass.workflow.trigger_rules import approvers, build_trigger_data, chain_events, vetoers
 from hourglass.workflow.value_codecs import INT, in_int256
 
 
 @dataclass(frozen=True, slots=True)
-class GivenData:
+class TriggerInput:
     """The trigger data that the user passed with `--data`, `--price` or `--approvals`."""
 
     data: str | None
@@ -71,7 +71,7 @@ class WalletSignature:
 
 
 @dataclass(frozen=True, slots=True)
-class _Target:
+class _TargetPhase:
     """The phase of a running execution that a command acts on."""
 
     execution_id: ExecutionId
@@ -81,16 +81,22 @@ class _Target:
 
 
 async def trigger_phase(
-    context: Context, execution_id: ExecutionId, phase: str, given: GivenData
+    context: Context, execution_id: ExecutionId, phase: str, given: TriggerInput
 ) -> dict[str, Any]:
     """Send a trigger transaction, with the user's `--data` or with trigger data built from the other inputs."""
     payer = await context.payer()
-    target = await during("Querying the chain", _target(payer.chain, execution_id, phase))
+    target = await await_with_progress(
+        "Querying the chain", _load_target_phase(payer.chain, execution_id, phase)
+    )
     if given.data is not None:
-        raw = data_of(given.data, "--data")
+        raw = parse_hex_option(given.data, "--data")
     else:
-        submitted_approvals = () if given.approvals is not None else await _handed_in(payer.network, target)
-        raw = await during("Building the trigger data", _data(payer, target, given, submitted_approvals))
+        submitted_approvals = (
+            () if given.approvals is not None else await _fetch_submitted_approvals(payer.network, target)
+        )
+        raw = await await_with_progress(
+            "Building the trigger data", _build_trigger_data(payer, target, given, submitted_approvals)
+        )
     receipt = await payer.send(Trigger(execution_id, target.phase_index, raw))
     return {
         "execution": "0x" + execution_id.hex(),
@@ -109,7 +115,7 @@ async def approve_phase(
     """
     approver = wallet or context.account
     chain = await context.chain()
-    target = await _target(chain, execution_id, phase)
+    target = await _load_target_phase(chain, execution_id, phase)
     if isinstance(approver, WalletSignature):
         signer, approval = await _wallet_approval(chain, target, approver)
     else:
@@ -117,7 +123,7 @@ async def approve_phase(
         _require_signer(target, signer)
         approval = await asyncio.to_thread(approver.sign, approval_digest(_slot(chain, target)))
     if send:
-        await asyncio.to_thread(_hand_in, context.network, target, approval)
+        await asyncio.to_thread(_submit_approval, context.network, target, approval)
     return {
         "execution": "0x" + execution_id.hex(),
         "phase": target.definition.name,
@@ -130,13 +136,13 @@ async def approve_phase(
 async def typed_data_of(context: Context, execution_id: ExecutionId, phase: str) -> dict[str, object]:
     """Return the typed data that a wallet signs to approve the phase's latest attempt."""
     chain = await context.chain()
-    return approval_typed_data(_slot(chain, await _target(chain, execution_id, phase)))
+    return approval_typed_data(_slot(chain, await _load_target_phase(chain, execution_id, phase)))
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
     """Cancel an execution. An insured execution is cancelled through the insurance account that started it."""
     payer = await context.payer()
-    call = await cancelling_covered(payer, execution_id) or CancelExecution(execution_id)
+    call = await build_insured_cancel_call(payer, execution_id) or CancelExecution(execution_id)
     receipt = await payer.send(call)
     return {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": receipt.gas_used}
 
@@ -144,9 +150,9 @@ async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[
 # ── Building trigger data ─────────────────────────────────────────────────────────────────────────────
 
 
-def _hand_in(network: NetworkConfig, target: _Target, approval: bytes) -> None:
+def _submit_approval(network: NetworkConfig, target: _TargetPhase, approval: bytes) -> None:
     """Submit an approval to the first aggregator that accepts it. Raises ConfigError if none does."""
-    token, errors = token_of(network), list[str]()
+    token, errors = read_access_token(network), list[str]()
     for url in network.aggregators:
         error = send_approval(url, target.execution_id, target.phase_index, approval, token)
         if not error:
@@ -156,29 +162,29 @@ def _hand_in(network: NetworkConfig, target: _Target, approval: bytes) -> None:
     raise invalid_config(f"The approval was not submitted. {detail}")
 
 
-async def _handed_in(network: NetworkConfig, target: _Target) -> tuple[bytes, ...]:
-    if not approvals_of(target.definition):
+async def _fetch_submitted_approvals(network: NetworkConfig, target: _TargetPhase) -> tuple[bytes, ...]:
+    if not multisig_conditions(target.definition):
         return ()
-    response = await asyncio.to_thread(ask_for_approvals, network, target.execution_id)
-    return tuple(given_in(response, target.phase_index).values())
+    response = await asyncio.to_thread(fetch_network_approvals, network, target.execution_id)
+    return tuple(parse_approvals(response, target.phase_index).values())
 
 
-async def _data(
-    payer: Payer, target: _Target, given: GivenData, submitted_approvals: tuple[bytes, ...]
+async def _build_trigger_data(
+    payer: Payer, target: _TargetPhase, given: TriggerInput, submitted_approvals: tuple[bytes, ...]
 ) -> bytes:
     chain = payer.chain
     condition = decode(target.definition.trigger_condition, target.definition.dependencies)
     digest = approval_digest(_slot(chain, target))
-    logs = {event: await _log(chain, target, event) for event in chain_events(condition)}
+    logs = {event: await _find_event_log(chain, target, event) for event in chain_events(condition)}
     approvals = submitted_approvals if given.approvals is None else read_approvals(given.approvals)
     valid = await verified_approvals(approvals, digest, approvers(condition), chain.accepts_approval)
-    if ignored := set(map(normalized, approvals)) - valid.keys():
+    if ignored := set(map(normalize_signature, approvals)) - valid.keys():
         cause = f"not a listed approver's for attempt {target.view.attempt}, or a duplicate."
         if any(map(decode_contract_approval, ignored)) and not await supports_contract_approvals(chain):
-            cause = KEYS_ONLY
-        note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {cause}")
-    price = None if given.price is None else _word(given.price)
-    data = watched_data(condition, price, tuple(valid), logs.get, valid.get)
+            cause = KEYS_ONLY_MESSAGE
+        print_note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {cause}")
+    price = None if given.price is None else _encode_price(given.price)
+    data = build_trigger_data(condition, price, tuple(valid), logs.get, valid.get)
     contracts = [
         approval
         for approval, signer in valid.items()
@@ -189,14 +195,16 @@ async def _data(
     # A contract approver can pass the check but fail in the transaction, which invalidates the whole trigger.
     for suspect in contracts:
         others = tuple(approval for approval in valid if approval != suspect)
-        without = watched_data(condition, price, others, logs.get, valid.get)
+        without = build_trigger_data(condition, price, others, logs.get, valid.get)
         if without != data and await _would_trigger(payer, target, without):
-            note(f"Left out the approval of {valid[suspect]}: it passes the check, but fails in a trigger.")
+            print_note(
+                f"Left out the approval of {valid[suspect]}: it passes the check, but fails in a trigger."
+            )
             return without
     return data
 
 
-async def _would_trigger(payer: Payer, target: _Target, data: bytes) -> bool:
+async def _would_trigger(payer: Payer, target: _TargetPhase, data: bytes) -> bool:
     try:
         await payer.chain.estimate_gas(Trigger(target.execution_id, target.phase_index, data), payer.address)
     except RevertedError:
@@ -204,17 +212,17 @@ async def _would_trigger(payer: Payer, target: _Target, data: bytes) -> bool:
     return True
 
 
-def _word(price: int) -> bytes:
+def _encode_price(price: int) -> bytes:
     if not in_int256(price):
         raise ConfigError(Reason.TRIGGER_DATA_INVALID, f"--price {price} does not fit into an int256.")
     return INT.encode(price)
 
 
-async def _log(chain: EvmChain, target: _Target, event: ChainEvent) -> bytes | None:
+async def _find_event_log(chain: EvmChain, target: _TargetPhase, event: ChainEvent) -> bytes | None:
     """Return the first matching log since the attempt started, encoded as trigger data, or None."""
     topics = tuple(topic if any(topic) else None for topic in event.topics)
     read = partial(chain.logs_matching, event.emitter, topics)
-    async for _, logs in in_ranges(read, target.view.started_block, target.view.block):
+    async for _, logs in read_in_ranges(read, target.view.started_block, target.view.block):
         if logs:
             return encode_log(logs[0].emitter, logs[0].topics, logs[0].data)
     return None
@@ -224,10 +232,10 @@ async def _log(chain: EvmChain, target: _Target, event: ChainEvent) -> bytes | N
 
 
 async def _wallet_approval(
-    chain: EvmChain, target: _Target, wallet: WalletSignature
+    chain: EvmChain, target: _TargetPhase, wallet: WalletSignature
 ) -> tuple[Address, bytes]:
     """Verify a wallet's signature, and return its signer and approval. Raises ConfigError."""
-    digest, approval = approval_digest(_slot(chain, target)), normalized(wallet.signature)
+    digest, approval = approval_digest(_slot(chain, target)), normalize_signature(wallet.signature)
     recovered = recover_signer(digest, approval)
     advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
     signer = wallet.signer or recovered
@@ -242,7 +250,7 @@ async def _wallet_approval(
     if not await chain.has_code(signer):
         raise invalid_config(f"--signature was not made by {signer}. {advice}")
     if not await supports_contract_approvals(chain):
-        raise invalid_config(f"{signer} is a contract, but {KEYS_ONLY}")
+        raise invalid_config(f"{signer} is a contract, but {KEYS_ONLY_MESSAGE}")
     try:
         approval = contract_approval(signer, wallet.signature)
     except ValueError as error:
@@ -254,9 +262,9 @@ async def _wallet_approval(
     return signer, approval
 
 
-def _require_signer(target: _Target, signer: Address, advice: str = "") -> None:
+def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> None:
     """Raise ConfigError unless the signer is a listed approver. An unlisted signature would invalidate the trigger."""
-    conditions = tuple(conditions_of(target.definition))
+    conditions = tuple(leaf_conditions(target.definition))
     if any(isinstance(condition, DecidedByCode) for condition in conditions):
         return  # a condition defined in code checks its own signers
     listed = [condition.signers for condition in conditions if isinstance(condition, MultiSig)]
@@ -266,7 +274,7 @@ def _require_signer(target: _Target, signer: Address, advice: str = "") -> None:
         )
 
 
-def _slot(chain: EvmChain, target: _Target) -> Slot:
+def _slot(chain: EvmChain, target: _TargetPhase) -> Slot:
     execution, phase, attempt = target.execution_id, target.phase_index, target.view.attempt
     return Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
 
@@ -274,13 +282,13 @@ def _slot(chain: EvmChain, target: _Target) -> Slot:
 # ── Shared helpers ────────────────────────────────────────────────────────────────────────────────────
 
 
-async def _target(chain: EvmChain, execution_id: ExecutionId, phase: str) -> _Target:
+async def _load_target_phase(chain: EvmChain, execution_id: ExecutionId, phase: str) -> _TargetPhase:
     """Load a phase of an execution.
 
     Raises ConfigError if the execution or phase is unknown, or if the phase has no condition or has not started.
     """
-    workflow = await executed_workflow(chain, execution_id)
-    index = phase_of(workflow.definition, phase)
+    workflow = await fetch_execution_workflow(chain, execution_id)
+    index = resolve_phase(workflow.definition, phase)
     definition, view = workflow.definition.phases[index], await chain.phase(execution_id, index)
     if view is None or not definition.trigger_condition:
         raise ConfigError(
@@ -289,10 +297,12 @@ async def _target(chain: EvmChain, execution_id: ExecutionId, phase: str) -> _Ta
         )
     if not view.attempt:
         raise ConfigError(Reason.PHASE_NOT_OPEN, f"Phase {definition.name!r} has not started yet.")
-    return _Target(execution_id, index, definition, view)
+    return _TargetPhase(execution_id, index, definition, view)
 
 
-TABLE_ROWS = re.compile(r"^(?:execution|phase|attempt|signer) .*\n(?: .*\n)*|^approval +", re.MULTILINE)
+APPROVE_OUTPUT_LABELS = re.compile(
+    r"^(?:execution|phase|attempt|signer) .*\n(?: .*\n)*|^approval +", re.MULTILINE
+)
 """The labels that `workflow approve` prints around an approval. Long values continue on indented lines."""
 
 
@@ -302,16 +312,16 @@ def read_approvals(path: Path) -> tuple[bytes, ...]:
     Raises ConfigError(INVALID_CONFIG).
     """
     try:
-        return tuple(map(_approval, _entries(decoded(path.read_bytes()))))
+        return tuple(map(_parse_approval, _split_entries(decode_text(path.read_bytes()))))
     except OSError as error:
         raise invalid_config(f"--approvals {path}: {error.strerror}.") from error
     except (ValueError, RecursionError) as error:
         raise invalid_config(f"--approvals {path}: {error}.") from error
 
 
-def _entries(text: str) -> Iterator[object]:
+def _split_entries(text: str) -> Iterator[object]:
     """Yield the hex strings and JSON values in the text, which are separated by whitespace."""
-    decoder, rest = json.JSONDecoder(), TABLE_ROWS.sub("", text).strip()
+    decoder, rest = json.JSONDecoder(), APPROVE_OUTPUT_LABELS.sub("", text).strip()
     while rest:
         if rest.startswith("0x"):
             entry: object = rest.split(None, 1)[0]
@@ -322,7 +332,7 @@ def _entries(text: str) -> Iterator[object]:
         rest = rest[end:].lstrip()
 
 
-def _approval(entry: object) -> bytes:
+def _parse_approval(entry: object) -> bytes:
     match entry:
         case str(text) | {"approval": str(text)}:
             return bytes.fromhex(text.removeprefix("0x"))

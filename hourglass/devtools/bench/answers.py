@@ -14,11 +14,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from aggregator.attempt.events import AttestationReceived, ClockMoved, Opened
+from aggregator.attempt.events import AttestationReceived, ChainTimeAdvanced, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.session_driver import Driver, Edges
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.bls.curve import hash_to_g1
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import inputs_hash, phase_message_hash
@@ -27,8 +27,8 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calldata import calldata
 from hourglass.chain.calls import Account, Call, Receipt
 from hourglass.chain.codec import load_contract
-from hourglass.cli.common.signals import RARELY
-from hourglass.devtools.bench.certify import Members, prepare
+from hourglass.cli.common.signals import GC_THRESHOLDS
+from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import (
@@ -55,11 +55,11 @@ PERCENTILES = 100
 
 
 @dataclass(slots=True)
-class _Edges:
+class _MockSessionIO:
     """A mock of the session's I/O: a bus that replies immediately, and a sender that only encodes calldata."""
 
     answers: Sequence[tuple[str, bytes]]
-    hear: Callable[[str, bytes], None]
+    on_message: Callable[[str, bytes], None]
     machine: Any = field(default_factory=lambda: load_contract("WorkflowStateMachine"))
     ready: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -67,7 +67,7 @@ class _Edges:
         """Deliver all prepared attestations in response to the first request."""
         answers, self.answers = self.answers, ()
         for subject, data in answers:
-            self.hear(subject, data)
+            self.on_message(subject, data)
 
     async def send(self, call: Call) -> Receipt:
         """Encode the calldata, signal that it is ready, and block until cancelled."""
@@ -78,11 +78,11 @@ class _Edges:
 
 async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
     """Return one row of latencies per operator set size."""
-    gc.set_threshold(*RARELY)  # the same GC thresholds as production nodes
+    gc.set_threshold(*GC_THRESHOLDS)  # the same GC thresholds as production nodes
     rows = []
     for size in sizes:
-        members = prepare(default_backend(), size)
-        taken = [await _run(members) for _ in range(runs + 1)][1:]
+        members = generate_operators(default_backend(), size)
+        taken = [await _time_one_phase(members) for _ in range(runs + 1)][1:]
         wall, cpu = [wall_ms for wall_ms, _ in taken], [cpu_ms for _, cpu_ms in taken]
         rows.append(
             {
@@ -100,11 +100,12 @@ def _p99(values: Sequence[float]) -> float:
     return round(statistics.quantiles(values, n=PERCENTILES, method="inclusive")[-1], 1)
 
 
-async def _run(members: Members) -> tuple[float, float]:
+async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
     """Run one phase. Return the wall-clock time and the CPU time, in milliseconds."""
-    terms = _opening(members)
+    terms = _build_attempt_terms(members)
     answers = [
-        (str(subject_of(attestation)), encode(attestation)) for attestation in _answers(members, terms)
+        (str(subject_of(attestation)), encode(attestation))
+        for attestation in _sign_attestations(members, terms)
     ]
     # signing may have cached the digest's curve point; a real aggregator starts cold
     hash_to_g1.cache_clear()
@@ -114,14 +115,16 @@ async def _run(members: Members) -> tuple[float, float]:
         check_subject(message, subject)
         driver.put(AttestationReceived(cast(Attestation, message)))
 
-    edges = _Edges(answers, hear)
+    edges = _MockSessionIO(answers, hear)
     account = Account(terms.me, bytes(WORD_BYTES))
-    driver = Driver(
-        PhaseSession(terms), Edges(cast(Any, edges), edges.send, account, default_backend()), StepTimes()
+    driver = SessionDriver(
+        PhaseSession(terms),
+        SessionDependencies(cast(Any, edges), edges.send, account, default_backend()),
+        StepTimes(),
     )
     began, used = time.perf_counter(), time.process_time()
-    driver.put(Opened())
-    driver.put(ClockMoved(NOW))
+    driver.put(SessionOpened())
+    driver.put(ChainTimeAdvanced(NOW))
     running = asyncio.create_task(driver.run())
     await edges.ready.wait()
     taken = 1_000 * (time.perf_counter() - began), 1_000 * (time.process_time() - used)
@@ -130,7 +133,7 @@ async def _run(members: Members) -> tuple[float, float]:
     return taken
 
 
-def _opening(members: Members) -> AttemptTerms:
+def _build_attempt_terms(members: OperatorSetFixture) -> AttemptContext:
     table, me = members.table, address_of(secrets.token_bytes(WORD_BYTES))
     execution, machine = (
         ExecutionId(secrets.token_bytes(WORD_BYTES)),
@@ -154,10 +157,10 @@ def _opening(members: Members) -> AttemptTerms:
             BasisPoints(6_667),
         )
     )
-    return AttemptTerms(me, slot, started, NOW, phase, PAYLOAD, (), None, table, (me,))
+    return AttemptContext(me, slot, started, NOW, phase, PAYLOAD, (), None, table, (me,))
 
 
-def _answers(members: Members, terms: AttemptTerms) -> list[Attestation]:
+def _sign_attestations(members: OperatorSetFixture, terms: AttemptContext) -> list[Attestation]:
     """Return a signed attestation from every operator."""
     table, backend, slot = members.table, default_backend(), terms.slot.in_round(Round(0))
     message_hash = phase_message_hash(slot, table.operator_set, terms.inputs_hash, PAYLOAD)

@@ -13,9 +13,9 @@ import typer
 
 from hourglass.cli.common.duration_options import duration_option, parse_seconds
 from hourglass.cli.common.output import Format, Output, show
-from hourglass.cli.common.progress import working
-from hourglass.cli.common.signals import until_told_to_stop
-from hourglass.cli.local.dev import GRACE_S
+from hourglass.cli.common.progress import show_progress
+from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.local.dev import SHUTDOWN_GRACE_S
 
 app = typer.Typer()
 
@@ -28,8 +28,8 @@ def certify(
     """Compare optimistic aggregate verification of N signatures with verifying each signature individually."""
     from hourglass.devtools.bench.certify import measure
 
-    with working("Signing and certifying"):
-        rows = measure(_numbers(operators))
+    with show_progress("Signing and certifying"):
+        rows = measure(_parse_int_list(operators))
     show(output, "Certify", rows)
 
 
@@ -44,12 +44,12 @@ def peers(
     Both methods process the same attestations. The upstream aggregator makes two contract calls per attestation and
     verifies each signature individually.
     """
-    peers = _measurement("peers")
-    _report(
+    peers = _import_benchmark("peers")
+    _run_and_show(
         output,
         peers.COMPARED.format(runs=runs),
         "Building certificates with both methods",
-        peers.measure(_numbers(operators), runs),
+        peers.measure(_parse_int_list(operators), runs),
     )
 
 
@@ -62,7 +62,7 @@ def phase(
     """Measure the latency of each step of a phase on a local network, from PhaseStarted to the mined result."""
     from hourglass.devtools.bench.phase import measure
 
-    _report(output, "From PhaseStarted", "Running phases on a local network", measure(operators, runs))
+    _run_and_show(output, "From PhaseStarted", "Running phases on a local network", measure(operators, runs))
 
 
 @app.command()
@@ -72,9 +72,12 @@ def answers(
     output: Output = Format.table,
 ) -> None:
     """Measure an aggregator's latency from PhaseStarted to calldata when all operators respond immediately."""
-    measure = _measurement("answers").measure
-    _report(
-        output, "From PhaseStarted to calldata", "Processing attestations", measure(_numbers(operators), runs)
+    measure = _import_benchmark("answers").measure
+    _run_and_show(
+        output,
+        "From PhaseStarted to calldata",
+        "Processing attestations",
+        measure(_parse_int_list(operators), runs),
     )
 
 
@@ -98,8 +101,8 @@ def throughput(
     output: Output = Format.table,
 ) -> None:
     """Measure phases per second and CPU time per phase, using concurrent executions of three IMMEDIATE phases."""
-    measure = _measurement("throughput").measure
-    _report(
+    measure = _import_benchmark("throughput").measure
+    _run_and_show(
         output,
         "Throughput",
         "Running executions on a local network",
@@ -115,9 +118,11 @@ def blocks(
     output: Output = Format.table,
 ) -> None:
     """Measure the blocks and gas that sequential phases take, with and without speculative execution."""
-    measure = _measurement("blocks").measure
+    measure = _import_benchmark("blocks").measure
     title = f"{phases} IMMEDIATE phases in a row, a block every {block_time} s"
-    _report(output, title, "Running phases on a chain with slow blocks", measure(block_time, phases, runs))
+    _run_and_show(
+        output, title, "Running phases on a chain with slow blocks", measure(block_time, phases, runs)
+    )
 
 
 @app.command()
@@ -129,9 +134,9 @@ def delivery(
     output: Output = Format.table,
 ) -> None:
     """Measure the delay from a certified result to its delivery to a consumer contract, on a local network."""
-    measure = _measurement("delivery").measure
+    measure = _import_benchmark("delivery").measure
     block_times = [int(parse_seconds(text, whole=True)) for text in blocks.split(",")]
-    _report(output, "Deliveries", "Delivering results on a local network", measure(block_times, runs))
+    _run_and_show(output, "Deliveries", "Delivering results on a local network", measure(block_times, runs))
 
 
 @app.command()
@@ -160,9 +165,11 @@ def stream(
     compared with a COORDINATION phase for the same value; the gas used by `StreamFeed.update`; and the memory of the
     nodes' Python objects during one long stream, simulated on virtual time.
     """
-    bench = _measurement("stream")
-    rows = _measured("Streaming on a local network", bench.measure(_numbers(streams), seconds, block_time))
-    with working("Streaming on virtual time"):
+    bench = _import_benchmark("stream")
+    rows = _run_benchmark(
+        "Streaming on a local network", bench.measure(_parse_int_list(streams), seconds, block_time)
+    )
+    with show_progress("Streaming on virtual time"):
         rows += bench.memory_rows(ticks)
     show(output, "Streams", rows)
 
@@ -178,7 +185,9 @@ def console(
     """Measure the web console's response times on an aggregator with a large execution history."""
     from hourglass.devtools.bench.console import measure
 
-    _report(output, f"Pages with {executions:,} executions", "Requesting pages", measure(executions, visits))
+    _run_and_show(
+        output, f"Pages with {executions:,} executions", "Requesting pages", measure(executions, visits)
+    )
 
 
 @app.command()
@@ -199,9 +208,9 @@ def memory(
     Memory is sampled after 1,000 executions, at each further power of ten, and at the end. A node's figure counts its
     Python objects; the process figure also includes the interpreter, libraries and the in-memory chain.
     """
-    measure = _measurement("memory").measure
+    measure = _import_benchmark("memory").measure
     steps = [count for power in range(3, 9) if (count := 10**power) < executions]
-    with working("Simulating executions"):
+    with show_progress("Simulating executions"):
         rows = measure([*steps, executions], worked)
     show(output, "Memory", rows)
 
@@ -224,8 +233,8 @@ def gas(
 
     Every submitted result starts another phase. All operators sign each result unless the row says otherwise.
     """
-    measure = _measurement("gas").measure
-    _report(output, "Gas", "Sending transactions on a local chain", measure(contracts))
+    measure = _import_benchmark("gas").measure
+    _run_and_show(output, "Gas", "Sending transactions on a local chain", measure(contracts))
 
 
 @app.command()
@@ -237,7 +246,7 @@ def overhead(
     """Measure the overhead of metrics and tracing by running the same phases with and without them."""
     from hourglass.devtools.bench.overhead import measure
 
-    _report(
+    _run_and_show(
         output, "Monitoring overhead", "Running phases alternately on two networks", measure(operators, runs)
     )
 
@@ -251,8 +260,8 @@ def endpoints(
     output: Output = Format.table,
 ) -> None:
     """Compare an aggregator that polls for new blocks with an aggregator that subscribes over WebSocket."""
-    measure = _measurement("endpoints").measure
-    _report(output, "New blocks", "Comparing polling with a subscription", measure(seconds, runs))
+    measure = _import_benchmark("endpoints").measure
+    _run_and_show(output, "New blocks", "Comparing polling with a subscription", measure(seconds, runs))
 
 
 @app.command()
@@ -264,8 +273,8 @@ def rpc(
 
     Production nodes run on virtual time. A local chain serves their contract calls; blocks are simulated.
     """
-    bench = _measurement("rpc")
-    rows = _measured("Running idle nodes on virtual time", bench.measure(hours))
+    bench = _import_benchmark("rpc")
+    rows = _run_benchmark("Running idle nodes on virtual time", bench.measure(hours))
     show(output, "RPC requests", rows)
 
 
@@ -279,8 +288,8 @@ def start(
     Startup ends when the aggregator sends its first request for a new phase. Time is virtual: each RPC request takes 50
     ms.
     """
-    measure = _measurement("start").measure
-    with working("Starting an aggregator on a long chain"):
+    measure = _import_benchmark("start").measure
+    with show_progress("Starting an aggregator on a long chain"):
         rows = measure(blocks)
     show(output, f"From start to the first phase, after {blocks:,} blocks", rows)
 
@@ -291,25 +300,25 @@ def commands(
     output: Output = Format.table,
 ) -> None:
     """Measure the CPU time of read-only CLI commands against a local network."""
-    measure = _measurement("commands").measure
-    _report(output, "Commands", "Running commands", measure(runs))
+    measure = _import_benchmark("commands").measure
+    _run_and_show(output, "Commands", "Running commands", measure(runs))
 
 
-def _measurement(name: str) -> Any:
+def _import_benchmark(name: str) -> Any:
     return import_module(f"hourglass.devtools.bench.{name}")
 
 
-def _numbers(text: str) -> list[int]:
+def _parse_int_list(text: str) -> list[int]:
     return [int(number) for number in text.split(",")]
 
 
-def _report(
+def _run_and_show(
     output: Format, title: str, progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> None:
-    show(output, title, _measured(progress_label, benchmark))
+    show(output, title, _run_benchmark(progress_label, benchmark))
 
 
-def _measured(
+def _run_benchmark(
     progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
     """Run a benchmark and return its rows. On a termination signal, shut down its networks before exiting."""
@@ -318,8 +327,8 @@ def _measured(
     async def work() -> None:
         rows.extend(await benchmark)
 
-    with working(progress_label):
-        asyncio.run(until_told_to_stop(work(), GRACE_S))
+    with show_progress(progress_label):
+        asyncio.run(run_until_signal(work(), SHUTDOWN_GRACE_S))
     if not rows:
         raise KeyboardInterrupt
     return rows

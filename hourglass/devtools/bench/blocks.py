@@ -10,13 +10,13 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import network_serving, until_over
+from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
-TOGETHER, APART = "together", "apart"
-ROWS = {TOGETHER: "nothing but results", APART: "the deadline, too"}
-FIRST = """\
+SPECULATIVE_WORKFLOW, SEQUENTIAL_WORKFLOW = "together", "apart"
+ROW_LABELS = {SPECULATIVE_WORKFLOW: "nothing but results", SEQUENTIAL_WORKFLOW: "the deadline, too"}
+FIRST_PHASE_TEMPLATE = """\
 from hourglass import Context, Workflow
 
 {name} = Workflow("{name}")
@@ -26,29 +26,29 @@ from hourglass import Context, Workflow
 async def phase_0(ctx: Context) -> int:
     return len(ctx.payload)
 """
-NEXT = """
+NEXT_PHASE_TEMPLATE = """
 
 @{name}.immediate(after=[phase_{before}], operator_set=1, threshold="66.67%", timeout=600)
 async def phase_{number}(ctx: Context) -> int:
     {reads}return ctx.result(phase_{before}) + 1
 """
-SETTLED = 4
+WARM_UP_BLOCKS = 4
 """Number of blocks to wait so that aggregators can estimate the block time before the measurement begins."""
 
 
 async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
     """Return one row per workflow. The first execution of each is a warm-up and is not counted."""
-    code = {name: _code(name, phases) for name in ROWS}
-    samples_by_workflow: dict[str, list[tuple[int, int]]] = {name: [] for name in ROWS}
-    async with network_serving(code, block_s=block_s) as (_, payer):
-        await asyncio.sleep(SETTLED * block_s)
+    code = {name: _workflow_source(name, phases) for name in ROW_LABELS}
+    samples_by_workflow: dict[str, list[tuple[int, int]]] = {name: [] for name in ROW_LABELS}
+    async with start_bench_network(code, block_s=block_s) as (_, payer):
+        await asyncio.sleep(WARM_UP_BLOCKS * block_s)
         for number in range(1 + runs):
             for name, samples in samples_by_workflow.items():
                 execution = await start_execution(payer, name, b"%d" % number)
-                samples.append(await _taken(payer.chain, execution))
+                samples.append(await _measure_blocks_and_gas(payer.chain, execution))
     return [
         {
-            "code reads": ROWS[name],
+            "code reads": ROW_LABELS[name],
             "blocks from the start to the last phase": round(
                 statistics.median(sample[0] for sample in samples[1:])
             ),
@@ -58,17 +58,18 @@ async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
     ]
 
 
-def _code(name: str, phases: int) -> str:
-    reads = "assert ctx.deadline\n    " if name == APART else ""
+def _workflow_source(name: str, phases: int) -> str:
+    reads = "assert ctx.deadline\n    " if name == SEQUENTIAL_WORKFLOW else ""
     following = (
-        NEXT.format(name=name, before=number - 1, number=number, reads=reads) for number in range(1, phases)
+        NEXT_PHASE_TEMPLATE.format(name=name, before=number - 1, number=number, reads=reads)
+        for number in range(1, phases)
     )
-    return FIRST.format(name=name) + "".join(following)
+    return FIRST_PHASE_TEMPLATE.format(name=name) + "".join(following)
 
 
-async def _taken(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
+async def _measure_blocks_and_gas(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
     """Wait for the execution to end. Return the blocks it took and the total gas of its result submissions."""
-    await until_over(chain, execution, 0.5)
+    await wait_for_execution_end(chain, execution, 0.5)
     head = await chain.head()
     events = await chain.events_about(execution, BlockNumber(0), head.number)
     (start,) = (logged.block for logged in events if isinstance(logged.event, WorkflowExecutionStarted))

@@ -45,7 +45,7 @@ Case = TypeVar("Case")
 
 
 @dataclass(frozen=True, slots=True)
-class Members:
+class OperatorSetFixture:
     """An operator table and its operators' secret keys, in table order."""
 
     table: OperatorTable
@@ -53,7 +53,7 @@ class Members:
 
 
 @dataclass(frozen=True, slots=True)
-class Signed:
+class SignedDigest:
     """A digest and every operator's signature over it, serialized as the aggregator receives them."""
 
     table: OperatorTable
@@ -65,10 +65,10 @@ class Signed:
 def measure(sizes: Sequence[int]) -> list[dict[str, Any]]:
     """Return one row per operator set size, with CPU times in milliseconds."""
     backend = default_backend()
-    return [_row(backend, size) for size in sizes]
+    return [_measure_row(backend, size) for size in sizes]
 
 
-def prepare(backend: Backend, size: int) -> Members:
+def generate_operators(backend: Backend, size: int) -> OperatorSetFixture:
     """Generate keys and an operator table. This setup is not timed."""
     secret_keys = tuple(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)) for _ in range(size))
     operators = tuple(
@@ -79,10 +79,10 @@ def prepare(backend: Backend, size: int) -> Members:
     table = OperatorTable(OperatorSetId(avs, 1), ReferenceTimestamp(1), 0, operators, backend)
     # Keys are aggregated and validated once when the table is loaded, not for each certificate.
     _ = table.aggregate_g2
-    return Members(table, secret_keys)
+    return OperatorSetFixture(table, secret_keys)
 
 
-def sign_all(members: Members, backend: Backend) -> Signed:
+def sign_all(members: OperatorSetFixture, backend: Backend) -> SignedDigest:
     """Sign a new random digest with every operator's key. This setup is not timed."""
     message_hash = MessageHash(secrets.token_bytes(32))
     digest = certificate_digest(members.table.reference_timestamp, message_hash)
@@ -92,10 +92,10 @@ def sign_all(members: Members, backend: Backend) -> Signed:
     }
     # signing may have cached the digest's curve point; a real aggregator starts cold
     hash_to_g1.cache_clear()
-    return Signed(members.table, message_hash, digest, signatures)
+    return SignedDigest(members.table, message_hash, digest, signatures)
 
 
-def optimistic(signed: Signed, backend: Backend) -> Certificate:
+def certify_optimistically(signed: SignedDigest, backend: Backend) -> Certificate:
     """Build a certificate as an aggregator does: parse each signature, aggregate, and run one pairing check."""
     points = {operator: G1Point.from_bytes(data) for operator, data in signed.signatures.items()}
     certificate = certify(signed.table, signed.message_hash, points, backend)
@@ -104,14 +104,17 @@ def optimistic(signed: Signed, backend: Backend) -> Certificate:
     return certificate
 
 
-def _row(backend: Backend, size: int) -> dict[str, Any]:
-    members = prepare(backend, size)
+def _measure_row(backend: Backend, size: int) -> dict[str, Any]:
+    members = generate_operators(backend, size)
     ours = _best_ms(
-        [sign_all(members, backend) for _ in range(REPETITIONS)], lambda s: optimistic(s, backend)
+        [sign_all(members, backend) for _ in range(REPETITIONS)], lambda s: certify_optimistically(s, backend)
     )
-    single = _one_by_one_ms(sign_all(members, backend), backend, ONE_BY_ONE_SAMPLE) * size
-    reference = _one_by_one_ms(sign_all(members, backend), ReferenceBackend(), REFERENCE_SAMPLE) * size
-    blame = _blame_ms(members, backend) if size > BAD_SIGNERS else None
+    single = _time_individual_verification_ms(sign_all(members, backend), backend, ONE_BY_ONE_SAMPLE) * size
+    reference = (
+        _time_individual_verification_ms(sign_all(members, backend), ReferenceBackend(), REFERENCE_SAMPLE)
+        * size
+    )
+    blame = _time_finding_invalid_ms(members, backend) if size > BAD_SIGNERS else None
     return {
         "operators": size,
         "certified (ms)": round(ours, 2),
@@ -123,7 +126,7 @@ def _row(backend: Backend, size: int) -> dict[str, Any]:
     }
 
 
-def _one_by_one_ms(signed: Signed, backend: Backend, sample_size: int) -> float:
+def _time_individual_verification_ms(signed: SignedDigest, backend: Backend, sample_size: int) -> float:
     sample = list(signed.signatures.items())[:sample_size]
 
     def check(entry: tuple[Address, bytes]) -> None:
@@ -136,13 +139,13 @@ def _one_by_one_ms(signed: Signed, backend: Backend, sample_size: int) -> float:
 
 
 @dataclass(frozen=True, slots=True)
-class _Spoiled:
+class _CorruptedSignatures:
     digest: Digest
     entries: tuple[Entry, ...]
     bad: tuple[int, ...]
 
 
-def _spoil(signed: Signed, backend: Backend) -> _Spoiled:
+def _corrupt_signatures(signed: SignedDigest, backend: Backend) -> _CorruptedSignatures:
     bad = frozenset(secrets.SystemRandom().sample(sorted(signed.signatures), BAD_SIGNERS))
     entries = []
     for operator, data in signed.signatures.items():
@@ -150,15 +153,15 @@ def _spoil(signed: Signed, backend: Backend) -> _Spoiled:
         spoiled = backend.g1_sum([point, G1_GENERATOR]) if operator in bad else point
         entries.append((signed.table.operator(operator).pubkey_g2, spoiled))
     expected = tuple(index for index, operator in enumerate(signed.signatures) if operator in bad)
-    return _Spoiled(signed.digest, tuple(entries), expected)
+    return _CorruptedSignatures(signed.digest, tuple(entries), expected)
 
 
-def _blame_ms(members: Members, backend: Backend) -> float:
-    def name_them(spoiled: _Spoiled) -> None:
+def _time_finding_invalid_ms(members: OperatorSetFixture, backend: Backend) -> float:
+    def name_them(spoiled: _CorruptedSignatures) -> None:
         if find_invalid(backend, spoiled.digest, spoiled.entries, secrets.token_bytes) != spoiled.bad:
             raise ValueError("find_invalid did not identify the corrupted signatures")
 
-    cases = [_spoil(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
+    cases = [_corrupt_signatures(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
     return _best_ms(cases, name_them)
 
 

@@ -8,31 +8,33 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from hourglass.cli.common.network import VARIABLE
+from hourglass.cli.common.network import NETWORK_ENV_VAR
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
 
-EMPTY = ("-c", "pass")
-HOURGLASS = ("-m", "hourglass.cli")
+EMPTY_PROGRAM_ARGS = ("-c", "pass")
+HOURGLASS_CLI_ARGS = ("-m", "hourglass.cli")
 
 
 async def measure(runs: int) -> list[dict[str, Any]]:
     """Return one row per command. Runs are interleaved, so background load affects all commands equally."""
-    async with network_serving({"echo": WORKFLOW}, operators=1) as (network, payer):
+    async with start_bench_network({"echo": WORKFLOW}, operators=1) as (network, payer):
         execution = await start_execution(payer, "bench-echo", b"1")
-        return await asyncio.to_thread(_in_turn, f"0x{execution.hex()}", network.network_file, runs)
+        return await asyncio.to_thread(
+            _measure_interleaved, f"0x{execution.hex()}", network.network_file, runs
+        )
 
 
-def _in_turn(execution: str, network: Path, runs: int) -> list[dict[str, Any]]:
-    environment = os.environ | {VARIABLE: str(network)}
+def _measure_interleaved(execution: str, network: Path, runs: int) -> list[dict[str, Any]]:
+    environment = os.environ | {NETWORK_ENV_VAR: str(network)}
     commands = {
-        "python -c pass": EMPTY,
-        "hourglass --version": (*HOURGLASS, "--version"),
-        "hourglass --help": (*HOURGLASS, "--help"),
-        "hourglass status": (*HOURGLASS, "status"),
-        "hourglass logs": (*HOURGLASS, "logs", execution),
-        "hourglass why": (*HOURGLASS, "why", execution),
+        "python -c pass": EMPTY_PROGRAM_ARGS,
+        "hourglass --version": (*HOURGLASS_CLI_ARGS, "--version"),
+        "hourglass --help": (*HOURGLASS_CLI_ARGS, "--help"),
+        "hourglass status": (*HOURGLASS_CLI_ARGS, "status"),
+        "hourglass logs": (*HOURGLASS_CLI_ARGS, "logs", execution),
+        "hourglass why": (*HOURGLASS_CLI_ARGS, "why", execution),
     }
     used: dict[str, list[float]] = {name: [] for name in commands}
     for _ in range(runs):

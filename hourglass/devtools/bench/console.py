@@ -19,20 +19,20 @@ import aiohttp
 
 from aggregator.sources.phases import PhaseSource
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.devtools.bench.largest_execution import remember_largest
+from hourglass.devtools.bench.largest_execution import add_largest_execution
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
 
-REAL = 30
+REAL_EXECUTIONS = 30
 """Number of three-phase executions that really run: roughly as many as an aggregator keeps responses for."""
 WARM_UP = 3
 """Number of warm-up requests per page, during which templates are compiled and block timestamps are fetched."""
-SETTLED_BY_S = 30.0
+SYNC_TIMEOUT_S = 30.0
 POLL_S = 0.01
-TURN_S = 0.001
+STALL_PROBE_INTERVAL_S = 0.001
 OPERATORS = 1_024
 
 steps = Workflow("bench-console")
@@ -60,16 +60,16 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
     """Return one row per page, with the time from the request to the last byte of the response."""
     set_up_logs(logging.CRITICAL)
     async with memory_network(steps) as network:
-        latest = [await _run(network, b"%d" % number) for number in range(REAL)][-1]
+        latest = [await _run_execution(network, b"%d" % number) for number in range(REAL_EXECUTIONS)][-1]
         node = network.aggregator_nodes[0]
         assert isinstance(node.phases.source, PhaseSource)
         history = node.phases.source.history
         # Wait until the aggregator has seen every execution end. Otherwise the copies would add thousands of open
         # phases.
-        async with asyncio.timeout(SETTLED_BY_S):
+        async with asyncio.timeout(SYNC_TIMEOUT_S):
             while history.running or latest not in history.executions:
                 await asyncio.sleep(POLL_S)
-        _fill(history, latest, executions)
+        _pad_history(history, latest, executions)
         pages = {
             "executions": "console/",
             "the last page": f"console/?page={executions // 50}",
@@ -80,9 +80,9 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
             "operators": "console/operators",
         }
         base_url = f"http://127.0.0.1:{node.port}/"
-        usual = await _visit(base_url, pages, visits, WARM_UP)
-        largest = pages_of_largest(remember_largest(node, OPERATORS))
-        return usual + await _visit(base_url, largest, 1, 1)
+        usual = await _time_pages(base_url, pages, visits, WARM_UP)
+        largest = pages_of_largest(add_largest_execution(node, OPERATORS))
+        return usual + await _time_pages(base_url, largest, 1, 1)
 
 
 def pages_of_largest(execution: ExecutionId) -> dict[str, str]:
@@ -96,13 +96,13 @@ def pages_of_largest(execution: ExecutionId) -> dict[str, str]:
     }
 
 
-async def _run(network: MemoryNetwork, payload: bytes) -> ExecutionId:
+async def _run_execution(network: MemoryNetwork, payload: bytes) -> ExecutionId:
     execution = await network.execute(payload)
     await network.ended(execution)
     return execution
 
 
-def _fill(history: History, template: ExecutionId, count: int) -> None:
+def _pad_history(history: History, template: ExecutionId, count: int) -> None:
     """Pad the history to `count` executions by copying the events of a template execution."""
     events = tuple(history.events[template])
     for number in range(count - len(history.executions)):
@@ -112,14 +112,14 @@ def _fill(history: History, template: ExecutionId, count: int) -> None:
 
 
 @contextmanager
-def measured_stops() -> Iterator[list[float]]:
+def measure_loop_stalls() -> Iterator[list[float]]:
     """Record how long each event loop iteration blocks other tasks, in seconds of CPU time."""
     stops = [0.0]
 
     async def measure() -> None:
         while True:
             began = time.thread_time()
-            await asyncio.sleep(TURN_S)
+            await asyncio.sleep(STALL_PROBE_INTERVAL_S)
             stops.append(time.thread_time() - began)
 
     task = asyncio.create_task(measure())
@@ -132,12 +132,14 @@ def measured_stops() -> Iterator[list[float]]:
         task.cancel()
 
 
-async def _visit(base_url: str, pages: Mapping[str, str], visits: int, warm_up: int) -> list[dict[str, Any]]:
+async def _time_pages(
+    base_url: str, pages: Mapping[str, str], visits: int, warm_up: int
+) -> list[dict[str, Any]]:
     rows = []
     async with aiohttp.ClientSession() as session:
         for name, address in pages.items():
             durations_ms, size = [], 0
-            with measured_stops() as stops:
+            with measure_loop_stalls() as stops:
                 for _ in range(warm_up + visits):
                     began = time.perf_counter()
                     async with session.get(base_url + address) as response:

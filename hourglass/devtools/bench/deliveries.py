@@ -6,9 +6,9 @@ from typing import Any
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.devtools.bench.gas_meter import Meter
+from hourglass.devtools.bench.gas_meter import GasMeter
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.delivery.contracts.consumers import naming
+from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.testing.deployment import DEPLOY_GAS, DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
@@ -16,16 +16,16 @@ from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, PhaseIndex, WorkflowId
 
-FIRST = PhaseIndex(0)
+FIRST_PHASE = PhaseIndex(0)
 PRICE = 5_008
 CONSUMER_GAS = 2_000_000
 """Gas limit for consumer calls: enough for every measured consumer, even on chains with expensive storage."""
-BARE = bytes.fromhex(
+NO_OP_CONSUMER_BYTECODE = bytes.fromhex(
     "602780600b6000396000f3"  # constructor that deploys the runtime code below
     "60003560e01c6301ffc9a714601057005b60043560e01c63ffffffff18151560005260206000f3"
 )
 """Bytecode of a no-op consumer that declares support for the consumer interface through ERC-165."""
-BARE_NAME = "a bare consumer"
+NO_OP_CONSUMER_LABEL = "a bare consumer"
 CREDIT_WEI = 10**18
 
 
@@ -33,16 +33,16 @@ CREDIT_WEI = 10**18
 class DeliveryMeter:
     """Measures the gas of `Deliveries` with each bundled consumer contract and with a no-op consumer."""
 
-    meter: Meter
+    meter: GasMeter
     chain: DevelopmentChain
     deliveries: Address
 
     async def measure(self) -> None:
         """Measure two deliveries per consumer: the first of every 256 executions allocates a shared storage slot."""
         bare = await create_bare_consumer(self.chain)
-        following = await self.meter.registered("following")
+        following = await self.meter.register_workflow("following")
         machine = str(self.meter.chain.state_machine)
-        await self._measure(BARE_NAME, await self.meter.registered("bare"), bare)
+        await self._measure(NO_OP_CONSUMER_LABEL, await self.meter.register_workflow("bare"), bare)
         for contract, arguments in (
             ("PriceFeed", (2, "ETH / USD")),
             ("FixedCall", (str(bare), b"")),
@@ -50,8 +50,8 @@ class DeliveryMeter:
         ):
             await self._measure(
                 contract,
-                await self.meter.registered(contract),
-                await self._ready_made(contract, contract, arguments),
+                await self.meter.register_workflow(contract),
+                await self._deploy_bundled_consumer(contract, contract, arguments),
             )
 
     async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
@@ -59,50 +59,54 @@ class DeliveryMeter:
         admin, submitter = self.meter.admin, self.meter.submitter
         await admin.send(vault.deposit(CREDIT_WEI, admin.account.address))
         await admin.send(vault.allow(self.deliveries, CREDIT_WEI))
-        workflow = await self.meter.registered("paid")
-        await admin.send(self._naming(workflow, await create_bare_consumer(self.chain)))
-        await submitter.send(await self._delivery(workflow, fee_wei))
-        call = await self._delivery(workflow, fee_wei)
-        await self.meter.measure(f"deliver, to {BARE_NAME}, paid for", call, vault)
+        workflow = await self.meter.register_workflow("paid")
+        await admin.send(self._set_consumer_call(workflow, await create_bare_consumer(self.chain)))
+        await submitter.send(await self._prepare_delivery(workflow, fee_wei))
+        call = await self._prepare_delivery(workflow, fee_wei)
+        await self.meter.measure(f"deliver, to {NO_OP_CONSUMER_LABEL}, paid for", call, vault)
 
     async def _measure(self, name: str, workflow: WorkflowId, consumer: Address) -> None:
-        named = self._naming(workflow, consumer)
-        if name == BARE_NAME:
+        named = self._set_consumer_call(workflow, consumer)
+        if name == NO_OP_CONSUMER_LABEL:
             await self.meter.measure("setConsumer", named, by=self.meter.admin)
         else:
             await self.meter.admin.send(named)
-        await self.meter.measure(f"deliver, to {name}, first of 256", await self._delivery(workflow))
-        await self.meter.measure(f"deliver, to {name}", await self._delivery(workflow))
+        await self.meter.measure(f"deliver, to {name}, first of 256", await self._prepare_delivery(workflow))
+        await self.meter.measure(f"deliver, to {name}", await self._prepare_delivery(workflow))
 
-    def _naming(self, workflow: WorkflowId, consumer: Address) -> CallContract:
-        return naming(self.deliveries, workflow, FIRST, Consumer(consumer, CONSUMER_GAS))
+    def _set_consumer_call(self, workflow: WorkflowId, consumer: Address) -> CallContract:
+        return build_set_consumer_call(
+            self.deliveries, workflow, FIRST_PHASE, Consumer(consumer, CONSUMER_GAS)
+        )
 
-    async def _delivery(self, workflow: WorkflowId, fee_wei: int = 0) -> DeliverResult:
+    async def _prepare_delivery(self, workflow: WorkflowId, fee_wei: int = 0) -> DeliverResult:
         """Certify a new execution and return its delivery call. The creator starts it, as the consumers require."""
         event = (await self.meter.admin.send(ExecuteWorkflow(workflow, b"", fee_wei))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
-        certified = await self.meter.submission(event.execution_id, PRICE)
+        certified = await self.meter.build_submission(event.execution_id, PRICE)
         await self.meter.submitter.send(certified)
         deliveries = EvmDeliveries(self.meter.chain, self.deliveries)
         number = await deliveries.number_of(event.execution_id)
-        arguments = DeliveryArguments(event.execution_id, FIRST, number, certified.result)
+        arguments = DeliveryArguments(event.execution_id, FIRST_PHASE, number, certified.result)
         ready = await deliveries.prepare(arguments, self.meter.submitter.account.address)
         assert isinstance(ready, DeliverResult), ready.error
         return ready
 
-    async def _ready_made(self, contract: str, workflow: str, arguments: tuple[Any, ...]) -> Address:
+    async def _deploy_bundled_consumer(
+        self, contract: str, workflow: str, arguments: tuple[Any, ...]
+    ) -> Address:
         creator = str(self.meter.admin.account.address)
         code = load_contract(contract).creation(str(self.deliveries), creator, workflow, *arguments)
-        return await _create(self.chain, code)
+        return await _deploy_bytecode(self.chain, code)
 
 
 async def create_bare_consumer(chain: DevelopmentChain) -> Address:
     """Deploy a no-op consumer contract and return its address."""
-    return await _create(chain, BARE)
+    return await _deploy_bytecode(chain, NO_OP_CONSUMER_BYTECODE)
 
 
-async def _create(chain: DevelopmentChain, code: bytes) -> Address:
-    script = await DeploymentScript.by(chain, chain.accounts[0])
+async def _deploy_bytecode(chain: DevelopmentChain, code: bytes) -> Address:
+    script = await DeploymentScript.for_account(chain, chain.accounts[0])
     created = script.create("a consumer", code, DEPLOY_GAS)
     await script.run()
     return created

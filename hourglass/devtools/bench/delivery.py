@@ -6,31 +6,33 @@ from typing import Any
 
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block
-from hourglass.cli.workflow.executing import newest, start_execution
+from hourglass.cli.workflow.executing import require_latest_workflow, start_execution
 from hourglass.devtools.bench.deliveries import create_bare_consumer
-from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.delivery.contracts.consumers import naming, require_deliveries
+from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 WARM_UP = 2
-LOOK_S = 0.01
+POLL_INTERVAL_S = 0.01
 """Interval between polls for a new block, which limits the precision of the measurement."""
 TIMEOUT_S = 120.0
-ONLY = PhaseIndex(0)
+ONLY_PHASE = PhaseIndex(0)
 
 
 async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
     """Return two rows per block time: the delay in seconds and in blocks. Block time 0 means automining."""
-    async with network_serving({"echo": WORKFLOW}) as (network, payer):
+    async with start_bench_network({"echo": WORKFLOW}) as (network, payer):
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
-        workflow = await newest(payer.chain, payer.address, "bench-echo")
+        workflow = await require_latest_workflow(payer.chain, payer.address, "bench-echo")
         bare = Consumer(await create_bare_consumer(network.anvil))
-        await payer.sender.send(naming(deliveries.address, workflow.workflow_id, ONLY, bare))
+        await payer.sender.send(
+            build_set_consumer_call(deliveries.address, workflow.workflow_id, ONLY_PHASE, bare)
+        )
         rows = []
         for block_s in block_times_s:
             if block_s:
@@ -38,12 +40,12 @@ async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
             delays = []
             for number in range(WARM_UP + runs):
                 execution = await start_execution(payer, "bench-echo", b"%d" % number)
-                delays.append(await _way(deliveries, execution))
+                delays.append(await _measure_delivery_delay(deliveries, execution))
             rows += _rows(block_s, delays[WARM_UP:])
         return rows
 
 
-async def _way(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float, int]:
+async def _measure_delivery_delay(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float, int]:
     """Return the seconds and blocks from certification to delivery. Raises TimeoutError."""
     clock, certified = asyncio.get_running_loop().time, None
     async with asyncio.timeout(TIMEOUT_S):
@@ -64,7 +66,7 @@ async def _way(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float
                         return now - certified[0], logged.block - certified[1]
             before = seen
             while seen.number == before.number:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_INTERVAL_S)
                 seen = await event_source.head()
 
 

@@ -32,7 +32,7 @@ class EndpointProxy:
         """This proxy's WebSocket URL."""
         return self.url.replace("http", "ws", 1)
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def handle_request(self, request: web.Request) -> web.StreamResponse:
         """Handle a request, or a whole WebSocket connection."""
         if any(request.headers.get(name) != value for name, value in self.wanted.items()):
             return web.Response(status=401)
@@ -75,7 +75,7 @@ async def endpoint_proxy(node: str, wanted: Mapping[str, str] | None = None) -> 
     async with aiohttp.ClientSession() as session:
         proxy = EndpointProxy(node, session, wanted or {})
         app = web.Application()
-        app.router.add_route("*", "/{path:.*}", proxy.answer)
+        app.router.add_route("*", "/{path:.*}", proxy.handle_request)
         runner = web.AppRunner(app, shutdown_timeout=0.1, access_log=None)
         await runner.setup()
         try:

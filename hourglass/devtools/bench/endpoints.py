@@ -20,7 +20,7 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
-from hourglass.devtools.bench.network import network_serving, until_over
+from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.devtools.bench.phase import WARM_UP
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.aggregator_order import submission_order
@@ -47,38 +47,38 @@ BLOCK_S = 12
 POLL_S = 1.0
 """The default polling interval."""
 HOUR_S = 3_600
-PHASE_S = 60.0
+PHASE_TIMEOUT_S = 60.0
 """Timeout for an aggregator's first request for a phase, and for the phase to end."""
 
 
 @dataclass(slots=True)
-class _Bus:
+class _RequestRecorder:
     """Records the event loop time of each aggregator's first phase request for each payload."""
 
-    asked_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
+    requested_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
 
     async def listen(self, bus: NatsBus) -> None:
         async with bus.subscribe(PHASES.name, "bench", ("phase.>",)) as deliveries:
             async for delivery in deliveries:
                 message = decode(delivery.data)
                 if isinstance(message, PhaseRequest):
-                    self.asked_at.setdefault((message.payload, message.aggregator), _now())
+                    self.requested_at.setdefault((message.payload, message.aggregator), _now())
                 await delivery.ack()
 
-    async def until_asked(self, payload: bytes, aggregator: Address) -> float:
+    async def wait_for_request(self, payload: bytes, aggregator: Address) -> float:
         """Wait for the aggregator's first request with this payload and return its time. Raises TimeoutError."""
-        async with asyncio.timeout(PHASE_S):
-            while (payload, aggregator) not in self.asked_at:
+        async with asyncio.timeout(PHASE_TIMEOUT_S):
+            while (payload, aggregator) not in self.requested_at:
                 await asyncio.sleep(0.01)
-        return self.asked_at[payload, aggregator]
+        return self.requested_at[payload, aggregator]
 
 
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
     """Return one row for an idle aggregator's RPC requests, and one for the delay until it requests a phase."""
     set_up_logs(logging.ERROR)
     async with _network() as (network, payer, proxies):
-        delays = await _delays(network, payer, runs)
-        requests = await _idle(network, proxies, seconds)
+        delays = await _measure_delays(network, payer, runs)
+        requests = await _measure_idle_requests(network, proxies, seconds)
     return [
         _row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
         _row("from the block with PhaseStarted to the first request on the bus, median (ms)", delays),
@@ -107,20 +107,22 @@ async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointPr
             )
             urls = (proxies[0].url, proxies[1].websocket_url)
             for node, url in zip(network.aggregators, urls, strict=True):
-                _change(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
+                _update_chain_config(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
 
-        async with network_serving({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
+        async with start_bench_network({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
             yield network, payer, proxies
 
 
-def _change(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
+def _update_chain_config(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
     path = network.folder / node / "config.yaml"
     settings = yaml.safe_load(path.read_text("utf-8"))
     settings["chain"] |= chain
     path.write_text(yaml.safe_dump(settings), "utf-8")
 
 
-async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: int) -> tuple[float, float]:
+async def _measure_idle_requests(
+    network: LocalNetwork, proxies: list[EndpointProxy], seconds: int
+) -> tuple[float, float]:
     """Return the RPC requests per hour of the polling and the subscribed aggregator while both are idle."""
     await network.anvil.request("evm_setIntervalMining", BLOCK_S)
     await asyncio.sleep(BLOCK_S)
@@ -132,13 +134,13 @@ async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: in
     return polling, subscribed
 
 
-async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
+async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
     """Return each aggregator's median delay in ms. Blocks are mined manually, so their arrival time is known.
 
     Only a phase's leader sends its request immediately, so executions continue until each aggregator has led enough
     phases.
     """
-    config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _Bus()
+    config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _RequestRecorder()
     assert config.bus is not None
     delays: dict[Address, list[float]] = {node.account.address: [] for node in network.aggregators}
     async with NatsBus.connect(config.bus) as bus:
@@ -156,9 +158,9 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
                 await anvil.set_automine(True)
                 execution = await starting
                 first, _ = submission_order(list(delays), execution, PhaseIndex(0))
-                delays[first].append(1_000 * (await recorder.until_asked(payload, first) - began))
-                async with asyncio.timeout(PHASE_S):
-                    await until_over(chain, execution, 0.05)
+                delays[first].append(1_000 * (await recorder.wait_for_request(payload, first) - began))
+                async with asyncio.timeout(PHASE_TIMEOUT_S):
+                    await wait_for_execution_end(chain, execution, 0.05)
                 # Start the next execution at a random point in the polling interval.
                 await asyncio.sleep(random.uniform(0, POLL_S))
         finally:

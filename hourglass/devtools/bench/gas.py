@@ -11,7 +11,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.devtools.bench.deliveries import DeliveryMeter
-from hourglass.devtools.bench.gas_meter import ETHER, KEYS, PHASE_FEE_WEI, QUORUM, Meter
+from hourglass.devtools.bench.gas_meter import ETHER, KEYS, MAJOR_OPERATOR_COUNT, PHASE_FEE_WEI, GasMeter
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.testing.anvil import Anvil
@@ -32,32 +32,32 @@ from hourglass.workflow.schedules import schedule
 async def measure(contracts: Path | None) -> list[dict[str, Any]]:
     """Return one row per transaction. `contracts` is an optional directory of compiled contracts to measure instead."""
     registrations = [
-        OperatorRegistration(operator, key, {SET: (1_000 if number < QUORUM else 1,)})
+        OperatorRegistration(operator, key, {SET: (1_000 if number < MAJOR_OPERATOR_COUNT else 1,)})
         for number, (operator, key) in enumerate(KEYS.items())
     ]
     async with Anvil.start() as anvil:
         admin, submitter = anvil.accounts[:2]
         deployed = await deploy_local(anvil, registrations, [submitter.address])
         if contracts is not None:
-            await _replace(anvil, deployed, contracts)
+            await _upgrade_contracts(anvil, deployed, contracts)
         machine = str(deployed.state_machine)
         config = ChainConfig(rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=machine)
         async with EvmChain.connect(config) as chain:
-            meter = Meter(chain, TransactionSender(chain, admin), TransactionSender(chain, submitter))
-            meter.add("a new storage slot", (await read_storage_prices(anvil.rpc)).slot, 1)
+            meter = GasMeter(chain, TransactionSender(chain, admin), TransactionSender(chain, submitter))
+            meter.add_row("a new storage slot", (await read_storage_prices(anvil.rpc)).slot, 1)
             workflow = await meter.measure_results()
             await meter.measure_batch(workflow)
             await meter.measure_hash_only()
             await _measure_schedule(meter, anvil, deployed.schedules)
             deliveries = DeliveryMeter(meter, anvil, deployed.deliveries)
             await deliveries.measure()
-            vault = FeeVault(chain, await _open_vault(anvil, deployed, contracts))
+            vault = FeeVault(chain, await _deploy_fee_vault(anvil, deployed, contracts))
             await meter.measure_refund(workflow, vault)
             await deliveries.measure_refund(vault, 2 * PHASE_FEE_WEI)
             return meter.rows
 
 
-async def _measure_schedule(meter: Meter, chain: DevelopmentChain, contract: Address) -> None:
+async def _measure_schedule(meter: GasMeter, chain: DevelopmentChain, contract: Address) -> None:
     """Measure a scheduled start's gas and the share reimbursed, after a warm-up start that allocates storage slots."""
     schedules, owner, starter = (
         EvmSchedules(meter.chain, contract),
@@ -84,7 +84,7 @@ async def _measure_schedule(meter: Meter, chain: DevelopmentChain, contract: Add
 # ── Contracts ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _contract(name: str, folder: Path | None) -> Contract:
+def _load_compiled_contract(name: str, folder: Path | None) -> Contract:
     if folder is None:
         return load_contract(name)
     file = folder / f"{name}.json"
@@ -94,12 +94,14 @@ def _contract(name: str, folder: Path | None) -> Contract:
         raise invalid_config(f"{file} is not a compiled contract: {error!r}") from error
 
 
-async def _replace(chain: DevelopmentChain, deployed: Deployment, folder: Path) -> None:
+async def _upgrade_contracts(chain: DevelopmentChain, deployed: Deployment, folder: Path) -> None:
     """Upgrade the state machine to the contracts in `folder`."""
-    script = await DeploymentScript.by(chain, deployed.admin)
+    script = await DeploymentScript.for_account(chain, deployed.admin)
 
     def create(name: str, *arguments: str) -> str:
-        return str(script.create(name, _contract(name, folder).creation(*arguments), DEPLOY_GAS))
+        return str(
+            script.create(name, _load_compiled_contract(name, folder).creation(*arguments), DEPLOY_GAS)
+        )
 
     parts = create("WorkflowRegistry"), create("TriggerConditions")
     code = create("WorkflowStateMachine", *parts)
@@ -108,11 +110,11 @@ async def _replace(chain: DevelopmentChain, deployed: Deployment, folder: Path) 
     await script.run()
 
 
-async def _open_vault(chain: DevelopmentChain, deployed: Deployment, folder: Path | None) -> Address:
+async def _deploy_fee_vault(chain: DevelopmentChain, deployed: Deployment, folder: Path | None) -> Address:
     """Deploy a fee vault that reimburses submitters' gas at any gas price."""
     zero_address, machine = str(ZERO_ADDRESS), deployed.state_machine
-    script = await DeploymentScript.by(chain, deployed.admin)
-    code = _contract("FeeVault", folder).creation(str(machine), str(deployed.operator_table))
+    script = await DeploymentScript.for_account(chain, deployed.admin)
+    code = _load_compiled_contract("FeeVault", folder).creation(str(machine), str(deployed.operator_table))
     vault = script.create("FeeVault", code, DEPLOY_GAS)
     schedule = (zero_address, 0, zero_address, PHASE_FEE_WEI, zero_address, 0, ETHER, 0, ETHER)
     script.call("FeeVault", vault, SETUP_GAS, "setSchedule", schedule)

@@ -30,23 +30,28 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 
-QUORUM = 4
+MAJOR_OPERATOR_COUNT = 4
 """Number of operators that hold nearly all of the stake. They have the lowest indexes."""
-ONE, TEN = range(QUORUM, QUORUM + 1), range(QUORUM + 1, QUORUM + 11)
+ONE_NON_SIGNER, TEN_NON_SIGNERS = (
+    range(MAJOR_OPERATOR_COUNT, MAJOR_OPERATOR_COUNT + 1),
+    range(MAJOR_OPERATOR_COUNT + 1, MAJOR_OPERATOR_COUNT + 11),
+)
 """Indexes of the non-signers in two measurements. Each is absent only once, so the verifier has not cached it."""
-KEYS = {Address(bytes([0x11, number]) * 10): SecretKey(50_000 + number) for number in range(TEN.stop)}
-LONG_BYTES = 4_096
+KEYS = {
+    Address(bytes([0x11, number]) * 10): SecretKey(50_000 + number) for number in range(TEN_NON_SIGNERS.stop)
+}
+MAX_STORED_RESULT_BYTES = 4_096
 """Size of the largest result that the contract stores in full."""
-HASH, PRICE, TEXT = 0xA5 << 248, 5_008, int.from_bytes(b"\x07" * LONG_BYTES, "big")
+HASH, PRICE, TEXT = 0xA5 << 248, 5_008, int.from_bytes(b"\x07" * MAX_STORED_RESULT_BYTES, "big")
 """Sample results, as integers."""
-FIRST, ROUND_0 = PhaseIndex(0), Round(0)
-BATCHED = 8
+FIRST_PHASE, ROUND_0 = PhaseIndex(0), Round(0)
+BATCH_SIZE = 8
 ETHER = 10**18
 PHASE_FEE_WEI = ETHER // 10
 """A phase fee that exceeds the cost of every measured submission."""
 
 
-def new_slots(trace: dict[str, Any]) -> int:
+def count_new_slots(trace: dict[str, Any]) -> int:
     """Count the storage slots that a transaction created, from the state diff of `prestateTracer`."""
     before = {address: state.get("storage", {}) for address, state in trace["pre"].items()}
     return sum(
@@ -57,7 +62,7 @@ def new_slots(trace: dict[str, Any]) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Meter:
+class GasMeter:
     """Measures the gas of state machine transactions.
 
     Each workflow has two phases. The first phase is measured, and its completion starts the second.
@@ -68,50 +73,58 @@ class Meter:
     submitter: TransactionSender
     rows: list[dict[str, Any]] = field(default_factory=list)
 
-    def add(self, name: str, gas: int, slots: int, paid_back: str = "") -> None:
+    def add_row(self, name: str, gas: int, slots: int, paid_back: str = "") -> None:
         """Append a row to the results."""
         self.rows.append({"transaction": name, "gas": gas, "new slots": slots, "paid back": paid_back})
 
     async def measure_results(self) -> WorkflowId:
         """Measure execution starts and result submissions without fees. Return the ID of the workflow used."""
-        workflow = await self.registered("results")
-        await self.executed(workflow)  # the first execution of a workflow costs more
+        workflow = await self.register_workflow("results")
+        await self.start_execution(workflow)  # the first execution of a workflow costs more
         await self.measure("executeWorkflow", ExecuteWorkflow(workflow, b""))
         for name, result, size, missing in (
             ("a hash", HASH, WORD_BYTES, ()),
             ("a price", PRICE, WORD_BYTES, ()),
-            ("a hash, 1 operator missing", HASH, WORD_BYTES, ONE),
-            ("a hash, 10 operators missing", HASH, WORD_BYTES, TEN),
-            (f"{LONG_BYTES:,} bytes", TEXT, LONG_BYTES, ()),
+            ("a hash, 1 operator missing", HASH, WORD_BYTES, ONE_NON_SIGNER),
+            ("a hash, 10 operators missing", HASH, WORD_BYTES, TEN_NON_SIGNERS),
+            (f"{MAX_STORED_RESULT_BYTES:,} bytes", TEXT, MAX_STORED_RESULT_BYTES, ()),
         ):
-            execution = await self.executed(workflow)
-            call = await self.submission(execution, result, size, missing)
+            execution = await self.start_execution(workflow)
+            call = await self.build_submission(execution, result, size, missing)
             await self.measure(f"submitPhaseResult, {name}", call)
         return workflow
 
     async def measure_batch(self, workflow: WorkflowId) -> None:
         """Measure a batch of submissions. Adds no rows if the contracts do not support batches."""
-        calls = [await self.submission(await self.executed(workflow), HASH) for _ in range(BATCHED)]
+        calls = [
+            await self.build_submission(await self.start_execution(workflow), HASH) for _ in range(BATCH_SIZE)
+        ]
         batch = await self.chain.batch(calls, self.submitter.account.address)
         if batch is None:
             return
-        await self.measure(f"batch of {BATCHED} submissions of a hash", batch)
+        await self.measure(f"batch of {BATCH_SIZE} submissions of a hash", batch)
         whole = self.rows[-1]
-        self.add("for each submission in the batch", whole["gas"] // BATCHED, whole["new slots"] // BATCHED)
+        self.add_row(
+            "for each submission in the batch", whole["gas"] // BATCH_SIZE, whole["new slots"] // BATCH_SIZE
+        )
 
     async def measure_hash_only(self) -> None:
         """Measure a result that is stored only as a hash. Adds no rows if the contracts do not support that."""
-        workflow = await self.registered("hashes")
+        workflow = await self.register_workflow("hashes")
         if await self.chain.hash_only_phases(workflow) is None:
             return
-        await self.measure("storeHashesOnly", StoreHashesOnly(workflow, frozenset({FIRST})), by=self.admin)
-        submission = await self.submission(await self.executed(workflow), TEXT, LONG_BYTES)
-        await self.measure(f"submitPhaseResult, {LONG_BYTES:,} bytes by their hash", submission)
+        await self.measure(
+            "storeHashesOnly", StoreHashesOnly(workflow, frozenset({FIRST_PHASE})), by=self.admin
+        )
+        submission = await self.build_submission(
+            await self.start_execution(workflow), TEXT, MAX_STORED_RESULT_BYTES
+        )
+        await self.measure(f"submitPhaseResult, {MAX_STORED_RESULT_BYTES:,} bytes by their hash", submission)
 
     async def measure_refund(self, workflow: WorkflowId, vault: FeeVault) -> None:
         """Measure the vault's reimbursement of a submission, after a warm-up that allocates the credit's slot."""
         for is_measured in (False, True):
-            call = await self.submission(await self.executed(workflow, 2 * PHASE_FEE_WEI), HASH)
+            call = await self.build_submission(await self.start_execution(workflow, 2 * PHASE_FEE_WEI), HASH)
             if is_measured:
                 await self.measure("submitPhaseResult, a hash, with fees", call, vault)
             else:
@@ -134,21 +147,21 @@ class Meter:
         paid_back, cost_wei = "", receipt.gas_used * price_wei
         if vault:
             paid_back = f"{100 * receipt.credited_wei / cost_wei:.0f} %"
-        self.add(name, receipt.gas_used, new_slots(trace), paid_back)
+        self.add_row(name, receipt.gas_used, count_new_slots(trace), paid_back)
         return cost_wei
 
-    async def registered(self, name: str) -> WorkflowId:
+    async def register_workflow(self, name: str) -> WorkflowId:
         """Register a new two-phase workflow and return its ID."""
         definition = WorkflowDefinition(name, (phase("first"), phase("second", 0)))
         return (await register(self.admin, definition)).event.workflow_id
 
-    async def executed(self, workflow: WorkflowId, value_wei: int = 0) -> ExecutionId:
+    async def start_execution(self, workflow: WorkflowId, value_wei: int = 0) -> ExecutionId:
         """Start an execution and return its ID."""
         event = (await self.submitter.send(ExecuteWorkflow(workflow, b"", value_wei))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
         return event.execution_id
 
-    async def submission(
+    async def build_submission(
         self, execution: ExecutionId, result: int, size: int = WORD_BYTES, missing: Collection[int] = ()
     ) -> SubmitPhaseResult:
         """Build a submission for a result close to `result`, signed by all operators except those in `missing`.
@@ -156,11 +169,13 @@ class Meter:
         The contract hashes each digest to the curve by try-and-increment, at about 5,000 gas per iteration. The result
         is chosen to need the average of two iterations.
         """
-        chain, view = self.chain, await self.chain.phase(execution, FIRST)
+        chain, view = self.chain, await self.chain.phase(execution, FIRST_PHASE)
         assert view is not None
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         assert isinstance(table, OperatorTable)
-        slot = Slot(chain.chain_id, chain.state_machine, execution, FIRST, view.attempt, Tick(0), ROUND_0)
+        slot = Slot(
+            chain.chain_id, chain.state_machine, execution, FIRST_PHASE, view.attempt, Tick(0), ROUND_0
+        )
         for number in count(result):
             encoded = number.to_bytes(size, "big")
             message = phase_message_hash(slot, view.operator_set, view.inputs_hash, encoded)
@@ -174,5 +189,5 @@ class Meter:
             if index not in missing
         }
         return SubmitPhaseResult(
-            execution, FIRST, ROUND_0, encoded, certify(table, message, signatures, backend)
+            execution, FIRST_PHASE, ROUND_0, encoded, certify(table, message, signatures, backend)
         )

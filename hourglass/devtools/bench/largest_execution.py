@@ -3,12 +3,18 @@
 import asyncio
 import secrets
 
-from aggregator.attempt.events import AttestationReceived, ClockMoved, Event, Opened, RefusalReceived
+from aggregator.attempt.events import (
+    AttestationReceived,
+    ChainTimeAdvanced,
+    Event,
+    RefusalReceived,
+    SessionOpened,
+)
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.node import AggregatorNode
-from aggregator.session_driver import Driver
+from aggregator.session_driver import SessionDriver
 from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
@@ -33,12 +39,12 @@ from hourglass.workflow.identifiers import (
 )
 from messages.types import Attestation, Refusal
 
-REFUSE = 10
+REFUSAL_EVERY = 10
 """Every Nth operator responds with a refusal."""
 PAYLOAD = b"payload"
 
 
-def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
+def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
     """Add a 64-phase execution to a synced node. Each phase depends on all earlier phases; half are in flight."""
     source, me, head = node.phases.source, node.edges.account.address, node.head
     assert isinstance(source, PhaseSource)
@@ -48,7 +54,7 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
         ExecutionId(secrets.token_bytes(WORD_BYTES)),
     )
     definition, table = _definition(), _table(operators)
-    source.definitions.know(workflow, definition)
+    source.definitions.put(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
     for number, defined in enumerate(definition.phases):
         attempt_key = execution, PhaseIndex(number), Attempt(1)
@@ -57,14 +63,14 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
         source.history.add(head.number, started)
         source.history.add(head.number, PhaseCompleted(*attempt_key, Round(0), PAYLOAD, 9, 10, me))
         slot = source.slot(started)
-        terms = AttemptTerms(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
-        driver = Driver(PhaseSession(terms), node.edges, StepTimes())
-        _answer(driver, table)
+        terms = AttemptContext(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
+        driver = SessionDriver(PhaseSession(terms), node.edges, StepTimes())
+        _feed_responses(driver, table)
         if number % 2:
             node.phases.drivers[slot] = driver
         else:
             driver.closed_at = asyncio.get_running_loop().time()
-            node.phases.remembered[slot] = driver
+            node.phases.closed_sessions[slot] = driver
     return execution
 
 
@@ -80,13 +86,16 @@ def _table(operators: int) -> EcdsaOperatorTable:
     return EcdsaOperatorTable(operator_set, ReferenceTimestamp(1), 0, rows, bytes(WORD_BYTES))
 
 
-def _answer(driver: Driver, table: EcdsaOperatorTable) -> None:
+def _feed_responses(driver: SessionDriver, table: EcdsaOperatorTable) -> None:
     """Feed the driver an attestation or a refusal from every operator."""
     terms, reason = driver.session.terms, Reason.HANDLER_FAILED
-    operator_set, events = terms.operator_set, list[Event]((Opened(), ClockMoved(terms.started_at)))
+    operator_set, events = (
+        terms.operator_set,
+        list[Event]((SessionOpened(), ChainTimeAdvanced(terms.started_at))),
+    )
     for number, operator in enumerate(table.operators):
         address = operator.address
-        if number % REFUSE:
+        if number % REFUSAL_EVERY:
             signed = terms.inputs_hash, table.reference_timestamp, PAYLOAD, bytes(SIGNATURE_BYTES)
             events.append(
                 AttestationReceived(
@@ -97,5 +106,5 @@ def _answer(driver: Driver, table: EcdsaOperatorTable) -> None:
             events.append(
                 RefusalReceived(Refusal(terms.slot, operator_set, address, reason.code, "No price."))
             )
-            driver.remarks.note(address, reason, "No price.")
+            driver.diagnostics.record(address, reason, "No price.")
     driver._receive(events, asyncio.get_running_loop().time())

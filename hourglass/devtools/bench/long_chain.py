@@ -15,8 +15,8 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.ledger import Ledger, Mined
-from hourglass.testing.memory_settings import aggregator_settings, memory_chain
+from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
+from hourglass.testing.memory_settings import aggregator_settings, memory_chain_settings
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime, ExecutionId, PhaseIndex
 from messages.subjects import PHASES
@@ -35,9 +35,9 @@ class LongLedger(Ledger):
         parent = _empty_hash(last.header, number - 1) if blocks > 1 else last.header.hash
         time = ChainTime(last.header.timestamp + blocks * block_s)
         header = Block(number, _empty_hash(last.header, number), parent, time)
-        self._blocks.append(Mined(header, last.state, last.nonces))
+        self._blocks.append(MinedBlock(header, last.state, last.nonces))
 
-    def mined(self, number: int) -> Mined | None:
+    def mined(self, number: int) -> MinedBlock | None:
         """Return the block with this number, or None if it does not exist."""
         after = bisect_left(self._blocks, number, key=_number)
         if number < 0 or after == len(self._blocks):
@@ -50,9 +50,9 @@ class LongLedger(Ledger):
         time = ChainTime(before.timestamp + int(share * (ended.timestamp - before.timestamp)))
         parent = before.hash if number - 1 == before.number else _empty_hash(before, number - 1)
         header = Block(BlockNumber(number), _empty_hash(before, number), parent, time)
-        return Mined(header, begun.state, begun.nonces)
+        return MinedBlock(header, begun.state, begun.nonces)
 
-    def held(self, first: int, last: int) -> Iterator[Mined]:
+    def stored_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
         """Yield the stored blocks in this range. All other blocks in the range are empty."""
         start, end = (
             bisect_left(self._blocks, first, key=_number),
@@ -65,27 +65,27 @@ class LongLedger(Ledger):
 class CountingChain(MemoryChain):
     """An RPC endpoint for a `LongLedger` that counts requests and limits the block range of event queries."""
 
-    most_blocks: int = 10_000
+    max_block_range: int = 10_000
     latency_s: float = 0.0
     asked: Counter[str] = field(default_factory=Counter)
 
     def __post_init__(self) -> None:
-        self.before = self._answer
+        self.before = self._count_and_delay
 
-    async def _answer(self, method: str) -> None:
+    async def _count_and_delay(self, method: str) -> None:
         self.asked[method] += 1
         await asyncio.sleep(self.latency_s)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
         """Return the events in a block range. Raises ChainError if the range is too large, as real endpoints do."""
         await self.before("events")
-        if last - first >= self.most_blocks:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"Ask for {self.most_blocks} blocks at most.")
+        if last - first >= self.max_block_range:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"Ask for {self.max_block_range} blocks at most.")
         assert isinstance(self.ledger, LongLedger)
-        return tuple(event for block in self.ledger.held(first, last) for event in block.events)
+        return tuple(event for block in self.ledger.stored_blocks(first, last) for event in block.events)
 
 
-def _number(block: Mined) -> int:
+def _number(block: MinedBlock) -> int:
     return block.header.number
 
 
@@ -95,34 +95,34 @@ def _empty_hash(before: Block, number: int) -> bytes:
 
 
 @asynccontextmanager
-async def aggregator_on(chain: CountingChain, account: Account) -> AsyncIterator["Asking"]:
+async def run_aggregator_on(chain: CountingChain, account: Account) -> AsyncIterator["RunningAggregator"]:
     """Start a production aggregator with no agents. It publishes requests for each open phase."""
     hub, ready = MemoryHub(), asyncio.get_running_loop().create_future()
-    config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
+    config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
     running = asyncio.create_task(run(config, chain, MemoryBus(hub), account, ready.set_result))
     try:
-        yield Asking(hub, await ready)
+        yield RunningAggregator(hub, await ready)
     finally:
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 
 
 @dataclass(slots=True)
-class Asking:
+class RunningAggregator:
     """A running aggregator and the message bus on which it publishes requests."""
 
     hub: MemoryHub
     node: AggregatorNode
 
-    async def until_asked(self, execution_id: ExecutionId, phase: PhaseIndex) -> None:
+    async def wait_for_request(self, execution_id: ExecutionId, phase: PhaseIndex) -> None:
         """Wait until the aggregator has published a request for this phase."""
         while not any(
             isinstance(message, PhaseRequest)
             and (message.slot.execution_id, message.slot.phase_index) == (execution_id, phase)
-            for message in self._asked()
+            for message in self._published_messages()
         ):
             await asyncio.sleep(0.05)
 
-    def _asked(self) -> Iterator[Message]:
+    def _published_messages(self) -> Iterator[Message]:
         stream = self.hub.streams.get(PHASES.name)
         return (decode(stored.data) for stored in (() if stream is None else stream.messages))

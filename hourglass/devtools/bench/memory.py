@@ -39,9 +39,14 @@ from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
-from hourglass.testing.fakes.chain.ledger import Mined
+from hourglass.testing.fakes.chain.ledger import MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
+from hourglass.testing.memory_settings import (
+    agent_settings,
+    aggregator_settings,
+    memory_chain_settings,
+    operator_table_rows,
+)
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
@@ -50,18 +55,18 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
 
 BLOCK_S = 2
-PER_BLOCK = 10
+EXECUTIONS_PER_BLOCK = 10
 """Number of executions started per block, which amounts to five per second."""
-KEPT_BLOCKS = 300
+RETAINED_BLOCKS = 300
 """Number of recent blocks that the chain retains. Exceeds the maximum reorg depth."""
-KEPT_S = 60
+RETENTION_S = 60
 """How long the chain retains an execution after its start, since some phases end late."""
-SETTLED_S = 120
+DRAIN_S = 120
 """Time to wait for all in-flight executions to end."""
 MIB = 2**20
 
 
-class AcceptingBackend(CachingBackend):
+class AcceptAllBackend(CachingBackend):
     """A BLS backend for the fake contract that accepts every certificate, since verification is not measured here."""
 
     def pairing_is_one(self, pairs: Sequence[Any]) -> bool:
@@ -74,13 +79,13 @@ class AcceptingBackend(CachingBackend):
 
 
 @dataclass(frozen=True, slots=True)
-class WorkedExecution:
+class ExecutionTemplate:
     """A completed execution whose events serve as a template for synthetic executions."""
 
     execution_id: ExecutionId
     events: bytes
 
-    def another(self) -> list[LoggedEvent]:
+    def copy_events(self) -> list[LoggedEvent]:
         """Return a deep copy of the events with a new execution ID. Like RPC results, they share no memory."""
         execution_id = secrets.token_bytes(len(self.execution_id))
         found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, execution_id))
@@ -88,16 +93,16 @@ class WorkedExecution:
 
 
 @dataclass(slots=True)
-class ForgetfulLedger(LongLedger):
+class PruningLedger(LongLedger):
     """An in-memory chain that retains only recent blocks and executions."""
 
     def simulate(
-        self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
+        self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
         """Simulate the call without the mempool, since the many pending submissions are independent of each other."""
         return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
 
-    def latest_execution(self) -> "WorkedExecution":
+    def latest_execution(self) -> "ExecutionTemplate":
         """Return the most recently completed execution."""
         events = [logged for block in self._blocks for logged in block.events]
         latest = next(
@@ -106,9 +111,9 @@ class ForgetfulLedger(LongLedger):
         execution_events = [
             logged for logged in events if getattr(logged.event, "execution_id", None) == latest.execution_id
         ]
-        return WorkedExecution(latest.execution_id, pickle.dumps(execution_events))
+        return ExecutionTemplate(latest.execution_id, pickle.dumps(execution_events))
 
-    def tell(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
+    def append_events(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
         """Append these executions' events to the head block."""
         events = list(self.newest.events)
         for logged in (logged for execution_events in executions for logged in execution_events):
@@ -117,13 +122,13 @@ class ForgetfulLedger(LongLedger):
             )
         self._blocks[-1] = replace(self.newest, events=tuple(events))
 
-    def forget(self) -> None:
+    def prune(self) -> None:
         """Prune old blocks, receipts and executions."""
-        for block in self._blocks[1:-KEPT_BLOCKS]:
+        for block in self._blocks[1:-RETAINED_BLOCKS]:
             for transaction in block.transactions:
                 self._receipts.pop(transaction.tx_hash, None)
-        del self._blocks[1:-KEPT_BLOCKS]
-        state, since = self.newest.state, self.head.timestamp - KEPT_S
+        del self._blocks[1:-RETAINED_BLOCKS]
+        state, since = self.newest.state, self.head.timestamp - RETENTION_S
         running = {
             execution_id
             for execution_id, execution in state.executions.items()
@@ -131,18 +136,20 @@ class ForgetfulLedger(LongLedger):
         }
         kept = {
             execution_id: span
-            for execution_id, span in state.spans.items()
+            for execution_id, span in state.execution_periods.items()
             if span.started_at >= since or execution_id in running
         }
         state = replace(
             state,
-            spans=kept,
+            execution_periods=kept,
             executions={
                 execution_id: execution
                 for execution_id, execution in state.executions.items()
                 if execution_id in kept
             },
-            openings={slot: opening for slot, opening in state.openings.items() if slot[0] in kept},
+            attempt_starts={
+                slot: opening for slot, opening in state.attempt_starts.items() if slot[0] in kept
+            },
         )
         self._blocks[-1] = replace(self.newest, state=state)
 
@@ -151,68 +158,68 @@ class ForgetfulLedger(LongLedger):
 class ClockedChain(MemoryChain):
     """An in-memory chain client whose wall clock keeps advancing between blocks."""
 
-    began: float = 0.0
+    epoch: float = 0.0
     """The Unix time that corresponds to event loop time 0."""
 
     def clock(self) -> float:
         """Return the current Unix time."""
-        return self.began + asyncio.get_running_loop().time()
+        return self.epoch + asyncio.get_running_loop().time()
 
 
 @dataclass(slots=True)
 class Nodes:
     """An aggregator and an agent, with the chain and the bus between them."""
 
-    ledger: ForgetfulLedger
+    ledger: PruningLedger
     hub: MemoryHub
     admin: Account
     workflow: WorkflowId
     tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     executions: int = 0
-    worked: int = 0
+    processed_count: int = 0
     """Number of executions that these nodes processed. The rest appear to be processed by other aggregators."""
     _dropped: dict[str, int] = field(default_factory=dict)
     """Number of messages pruned from the bus, per stream."""
 
-    async def work(self, executions: int, worked: int) -> None:
+    async def run_executions(self, executions: int, worked: int) -> None:
         """Run until the total reaches `executions` and all have ended. The nodes fully process `worked` new ones."""
         worked = min(worked, executions - self.executions)
-        for first in range(0, worked, PER_BLOCK):
-            for _ in range(min(PER_BLOCK, worked - first)):
-                self.worked += 1
-                payload = b"execution %d" % self.worked
+        for first in range(0, worked, EXECUTIONS_PER_BLOCK):
+            for _ in range(min(EXECUTIONS_PER_BLOCK, worked - first)):
+                self.processed_count += 1
+                payload = b"execution %d" % self.processed_count
                 self.ledger.send(ExecuteWorkflow(self.workflow, payload), self.admin)
             await self._next_block()
-        for _ in range(SETTLED_S // BLOCK_S):
+        for _ in range(DRAIN_S // BLOCK_S):
             await self._next_block()
         self.executions += worked
         template = self.ledger.latest_execution()
         while self.executions < executions:
-            others = min(PER_BLOCK, executions - self.executions)
-            await self._next_block([template.another() for _ in range(others)])
+            others = min(EXECUTIONS_PER_BLOCK, executions - self.executions)
+            await self._next_block([template.copy_events() for _ in range(others)])
             self.executions += others
 
     async def _next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:
         self.ledger.mine(BLOCK_S)
-        self.ledger.tell(others)
+        self.ledger.append_events(others)
         await asyncio.sleep(BLOCK_S)
         running = self.ledger.newest.state.executions.values()
         if (
             sum(execution.status is ExecutionStatus.RUNNING for execution in running)
-            > PER_BLOCK * KEPT_S // BLOCK_S // 2
+            > EXECUTIONS_PER_BLOCK * RETENTION_S // BLOCK_S // 2
         ):
             raise RuntimeError("The nodes cannot keep up with the rate of new executions.")
-        self.forget()
+        self.prune()
 
-    def forget(self) -> None:
+    def prune(self) -> None:
         """Prune old data from the chain and the bus. Re-raises the exception of any node that has crashed."""
         for task in self.tasks.values():
             if task.done():
                 task.result()
-        self.ledger.forget()
+        self.ledger.prune()
         for name, stream in self.hub.streams.items():
             # Bus consumers track messages by index, so overwrite old entries instead of removing them.
-            first, end = self._dropped.get(name, 0), len(stream.messages) - PER_BLOCK * KEPT_S
+            first, end = self._dropped.get(name, 0), len(stream.messages) - EXECUTIONS_PER_BLOCK * RETENTION_S
             if first < end:
                 stream.messages[first:end] = [stream.messages[0]] * (end - first)
                 self._dropped[name] = end
@@ -227,20 +234,20 @@ class Nodes:
         ]
         modules = [vars(module) for module in tuple(sys.modules.values())]
         outside = {id(excluded) for excluded in (*shared, *modules)}
-        held = {name: _bytes_held(task, outside) / MIB for name, task in self.tasks.items()}
+        held = {name: _reachable_bytes(task, outside) / MIB for name, task in self.tasks.items()}
         return held | {"process": _resident_bytes() / MIB}
 
 
-NOT_HELD = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, Mined, ContractState, MemoryHub
+EXCLUDED_TYPES = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, MinedBlock, ContractState, MemoryHub
 """Types that nodes reference but that belong to the interpreter, the chain or the bus, and are not counted."""
 
 
-def _bytes_held(root: object, outside: set[int]) -> int:
+def _reachable_bytes(root: object, outside: set[int]) -> int:
     """Return the total size of all objects reachable from `root`, without traversing the IDs in `outside`."""
     seen, pending, total = set(outside), [root], 0
     while pending:
         current = pending.pop()
-        if id(current) not in seen and not isinstance(current, NOT_HELD):
+        if id(current) not in seen and not isinstance(current, EXCLUDED_TYPES):
             seen.add(id(current))
             total += sys.getsizeof(current)
             pending += gc.get_referents(current)
@@ -260,16 +267,16 @@ def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
 
 async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
     rows = []
-    async with started(steps) as nodes:
+    async with start_nodes(steps) as nodes:
         for count in counts:
-            await nodes.work(count, worked)
+            await nodes.run_executions(count, worked)
             sizes = {f"{name} (MiB)": round(size, 1) for name, size in nodes.sizes().items()}
-            rows.append({"executions": count, "worked by these": nodes.worked} | sizes)
+            rows.append({"executions": count, "worked by these": nodes.processed_count} | sizes)
     return rows
 
 
 @asynccontextmanager
-async def started(served: Workflow) -> AsyncIterator[Nodes]:
+async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
     """Start an aggregator and an agent that serve this workflow."""
     admin, submitter, operator = new_account(), new_account(), new_account()
     machine_settings = MachineSettings(
@@ -277,23 +284,23 @@ async def started(served: Workflow) -> AsyncIterator[Nodes]:
         Address(b"\xaa" * 20),
         Address(b"\xbb" * 20),
         admin.address,
-        AcceptingBackend(default_backend()),
+        AcceptAllBackend(default_backend()),
     )
-    ledger = ForgetfulLedger(machine_settings, (submitter.address,), auto_mine=False)
+    ledger = PruningLedger(machine_settings, (submitter.address,), auto_mine=False)
     operators = OperatorSetId(machine_settings.avs, 1)
     keys = operator_keys(operator, [operators], ())
-    ledger.publish_table(operators, members_of(operators, [100], [keys]))
+    ledger.publish_table(operators, operator_table_rows(operators, [100], [keys]))
     ledger.send(RegisterWorkflow(served.compile()), admin)
     ledger.mine()
     (workflow,) = ledger.newest.state.workflows
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
     with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, keys)
-        signer.stay_alive(ledger.head.timestamp)
+        signer.record_heartbeat(ledger.head.timestamp)
         began = ledger.head.timestamp - asyncio.get_running_loop().time()
         nodes.tasks = {
-            "aggregator": _aggregator(nodes, ClockedChain(ledger, began=began), submitter),
-            "agent": _agent(nodes, ClockedChain(ledger, began=began), signer, operators, served),
+            "aggregator": _start_aggregator(nodes, ClockedChain(ledger, epoch=began), submitter),
+            "agent": _start_agent(nodes, ClockedChain(ledger, epoch=began), signer, operators, served),
         }
         try:
             yield nodes
@@ -303,18 +310,18 @@ async def started(served: Workflow) -> AsyncIterator[Nodes]:
             await asyncio.gather(*nodes.tasks.values(), return_exceptions=True)
 
 
-def _aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
-    config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
+def _start_aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
+    config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
     extensions = aggregator_extensions(deliveries=MemoryDeliveries(chain))
     return asyncio.create_task(
         aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, extensions=extensions)
     )
 
 
-def _agent(
+def _start_agent(
     nodes: Nodes, chain: MemoryChain, signer: Signer, operators: OperatorSetId, served: Workflow
 ) -> asyncio.Task[None]:
-    config = agent_settings(memory_chain(chain.chain_id, chain.state_machine), [operators])
+    config = agent_settings(memory_chain_settings(chain.chain_id, chain.state_machine), [operators])
     handlers = Handlers(
         DirectPerformer({definition_hash(served.compile()): served}), config.handler_timeout_s
     )

@@ -20,16 +20,16 @@ from hourglass.testing.local_network import (
 )
 from hourglass.workflow.identifiers import ExecutionId
 
-Prepare = Callable[[LocalNetwork], Awaitable[None]]
+PrepareHook = Callable[[LocalNetwork], Awaitable[None]]
 
 WEIGHTS = (400, 250, 150, 120, 80)
 
 
 @asynccontextmanager
-async def network_serving(
+async def start_bench_network(
     code: Mapping[str, str],
     operators: int = len(WEIGHTS),
-    prepare: Prepare | None = None,
+    prepare: PrepareHook | None = None,
     **plan: Any,
 ) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
     """Start a local network that serves these workflows. Yield it with the account that registered them.
@@ -50,7 +50,7 @@ async def network_serving(
             yield network, payer
 
 
-async def until_over(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
+async def wait_for_execution_end(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
     """Poll until the execution has ended. Raises ChainError."""
     while if_ended(await chain.execution(execution)) is None:
         await asyncio.sleep(poll_s)

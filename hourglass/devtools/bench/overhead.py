@@ -17,18 +17,18 @@ from aiohttp import web
 
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import network_serving
-from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, journey
+from hourglass.devtools.bench.network import start_bench_network
+from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, fetch_step_times
 from hourglass.testing.local_network import LocalNetwork
 
-SCRAPE_S = 15.0
+SCRAPE_INTERVAL_S = 15.0
 """A typical scrape interval. Prometheus defaults to one minute."""
 USER_TIME, SYSTEM_TIME = 11, 12
 """Indexes of `utime` and `stime` (in clock ticks) among the fields after the process name in /proc/PID/stat."""
 
 
 @dataclass(slots=True)
-class _Side:
+class _MeasuredNetwork:
     """One of the two compared networks, with its measured latencies."""
 
     network: LocalNetwork
@@ -38,7 +38,7 @@ class _Side:
     async def run(self, payload: bytes) -> None:
         """Run one execution and record its latency from `PhaseStarted` to the mined result."""
         execution = await start_execution(self.payer, "bench-echo", payload)
-        self.latencies_ms.append(1_000 * (await journey(self.payer.network, execution))["mined"])
+        self.latencies_ms.append(1_000 * (await fetch_step_times(self.payer.network, execution))["mined"])
 
     def cpu_ms(self) -> float:
         """Return the nodes' total CPU time so far, excluding the handler processes, which run the AVS's own code."""
@@ -50,17 +50,17 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     """Return rows for a phase's latency and CPU time, each without monitoring, with monitoring, and as a ratio."""
     async with (
         _collector() as collector,
-        network_serving({"echo": WORKFLOW}, operators) as unwatched,
-        network_serving({"echo": WORKFLOW}, operators, _serve_metrics, collector=collector) as watched,
+        start_bench_network({"echo": WORKFLOW}, operators) as unwatched,
+        start_bench_network({"echo": WORKFLOW}, operators, _serve_metrics, collector=collector) as watched,
     ):
-        sides = [_Side(*unwatched), _Side(*watched)]
+        sides = [_MeasuredNetwork(*unwatched), _MeasuredNetwork(*watched)]
         scraping = asyncio.create_task(_scrape(sides[1].network))
         try:
-            await _take_turns(sides, WARM_UP)
+            await _run_interleaved(sides, WARM_UP)
             before = [side.cpu_ms() for side in sides]
             for side in sides:
                 side.latencies_ms.clear()
-            await _take_turns(sides, runs)
+            await _run_interleaved(sides, runs)
         finally:
             scraping.cancel()
         used = [(side.cpu_ms() - start) / runs for side, start in zip(sides, before, strict=True)]
@@ -81,7 +81,7 @@ def _row(label: str, measured: Sequence[float]) -> dict[str, Any]:
     }
 
 
-async def _take_turns(sides: Sequence[_Side], rounds: int) -> None:
+async def _run_interleaved(sides: Sequence[_MeasuredNetwork], rounds: int) -> None:
     """Run executions on both networks, alternating which network goes first."""
     for number in range(rounds):
         for side in sides if number % 2 else reversed(sides):
@@ -99,10 +99,10 @@ async def _scrape(network: LocalNetwork) -> None:
     async with aiohttp.ClientSession() as session:
         while True:
             for node in (*network.agents, *network.aggregators):
-                async with session.get(f"http://127.0.0.1:{node.process.announced}/metrics") as response:
+                async with session.get(f"http://127.0.0.1:{node.process.ready_text}/metrics") as response:
                     response.raise_for_status()
                     await response.read()
-            await asyncio.sleep(SCRAPE_S)
+            await asyncio.sleep(SCRAPE_INTERVAL_S)
 
 
 @asynccontextmanager

@@ -13,9 +13,9 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from aggregator.attempt.events import AttestationReceived, Certify, Effects, Opened
+from aggregator.attempt.events import AttestationReceived, Certify, Effects, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.bls.curve import G1Point, hash_to_g1
 from hourglass.bls.signatures import default_backend, sign, verify
 from hourglass.certificate.certificates import Certificate, certify
@@ -23,11 +23,11 @@ from hourglass.certificate.certification import certify_or_blame
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import task_slot
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.codec import load_contract
-from hourglass.chain.tasks.as_phase import started_by, task_phase
+from hourglass.chain.tasks.as_phase import as_phase_started, task_phase
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
-from hourglass.devtools.bench.certify import Members, prepare
+from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, ChainId, ChainTime, Digest, Round
@@ -50,50 +50,50 @@ class Contracts:
     anvil: Anvil
     addresses: dict[str, Address]
 
-    async def ask(self, contract: str, function: str, *arguments: object) -> Any:
+    async def call(self, contract: str, function: str, *arguments: object) -> Any:
         """Make an `eth_call` and return the decoded value."""
         abi = load_contract(contract)
         call = {"to": str(self.addresses[contract]), "data": "0x" + abi.call(function, *arguments).hex()}
         encoded: str = await self.anvil.rpc.request("eth_call", call, "latest")
-        (value,) = abi.answer(function, bytes.fromhex(encoded[2:]))
+        (value,) = abi.decode_result(function, bytes.fromhex(encoded[2:]))
         return value
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
+class AttestedTask:
     """A task and every operator's attestation for it, in arrival order."""
 
     table: OperatorTable
-    opening: AttemptTerms
+    terms: AttemptContext
     answers: tuple[Attestation, ...]
 
 
 async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
     """Return one row per operator set size."""
-    async with deployed() as contracts:
+    async with deploy_contracts() as contracts:
         return [await _row(size, runs, contracts) for size in sizes]
 
 
 @asynccontextmanager
-async def deployed() -> AsyncIterator[Contracts]:
+async def deploy_contracts() -> AsyncIterator[Contracts]:
     """Start a local chain and deploy a TaskMailbox and its certificate verifier."""
     async with Anvil.start() as anvil:
-        script = await DeploymentScript.by(anvil, anvil.accounts[0])
+        script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
         verifier = script.deploy(VERIFIER, str(script.admin.address))
         mailbox = script.deploy(MAILBOX, str(verifier), str(verifier))
         await script.run()
         yield Contracts(anvil, {VERIFIER: verifier, MAILBOX: mailbox})
 
 
-def answer_all(members: Members, contracts: Contracts) -> Answered:
+def attest_new_task(members: OperatorSetFixture, contracts: Contracts) -> AttestedTask:
     """Create a task and sign an attestation for every operator. This setup is not timed."""
     table, backend = members.table, default_backend()
     task, result = TaskHash(secrets.token_bytes(WORD_BYTES)), secrets.token_bytes(WORD_BYTES)
     mailbox, me = contracts.addresses[MAILBOX], contracts.anvil.accounts[0].address
     timestamp, deadline = table.reference_timestamp, ChainTime(SLA_S)
-    started = started_by(TaskCreated(me, task, table.operator_set, timestamp, me, 0, deadline, b""))
+    started = as_phase_started(TaskCreated(me, task, table.operator_set, timestamp, me, 0, deadline, b""))
     slot = task_slot(ChainId(contracts.anvil.chain_id), mailbox, task)
-    phase = task_phase(table.operator_set, SLA_S, BasisPoints(FULL))
+    phase = task_phase(table.operator_set, SLA_S, BasisPoints(FULL_BASIS_POINTS))
     digest = table.digest(task_message_hash(task, result))
     answers = tuple(
         Attestation(
@@ -107,19 +107,19 @@ def answer_all(members: Members, contracts: Contracts) -> Answered:
         )
         for operator, secret in zip(table.operators, members.secret_keys, strict=True)
     )
-    opening = AttemptTerms(me, slot, started, ChainTime(0), phase, b"", (), None, table, (me,))
-    return Answered(table, opening, answers)
+    opening = AttemptContext(me, slot, started, ChainTime(0), phase, b"", (), None, table, (me,))
+    return AttestedTask(table, opening, answers)
 
 
-async def in_stock_way(attested_task: Answered, contracts: Contracts) -> Certificate:
+async def certify_like_upstream(attested_task: AttestedTask, contracts: Contracts) -> Certificate:
     """Build a certificate as upstream Hourglass does: fetch the digest and verify each signature on arrival."""
     table, backend = attested_task.table, default_backend()
     signatures: dict[Address, G1Point] = {}
     for attestation in attested_task.answers:
-        message_hash = await contracts.ask(
+        message_hash = await contracts.call(
             MAILBOX, "getMessageHash", attestation.slot.execution_id, attestation.result
         )
-        digest = await contracts.ask(
+        digest = await contracts.call(
             VERIFIER, "calculateCertificateDigest", attestation.reference_timestamp, message_hash
         )
         key, signature = (
@@ -132,10 +132,10 @@ async def in_stock_way(attested_task: Answered, contracts: Contracts) -> Certifi
     return certify(table, message_hash, signatures, backend)
 
 
-def in_our_way(attested_task: Answered) -> Certificate:
+def certify_with_session(attested_task: AttestedTask) -> Certificate:
     """Build a certificate as this aggregator does: a real session tallies attestations, then certifies them at once."""
-    session = PhaseSession(attested_task.opening)
-    effects: Effects = session.receive(Opened(), 0.0)
+    session = PhaseSession(attested_task.terms)
+    effects: Effects = session.receive(SessionOpened(), 0.0)
     for attestation in attested_task.answers:
         effects = session.receive(AttestationReceived(attestation), 0.0)
     (certify_effect,) = (effect for effect in effects if isinstance(effect, Certify))
@@ -152,18 +152,18 @@ def in_our_way(attested_task: Answered) -> Certificate:
 
 
 async def _row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
-    members = prepare(default_backend(), size)
+    members = generate_operators(default_backend(), size)
     stock: list[tuple[float, float]] = []
     ours: list[tuple[float, float]] = []
     for run in range(runs):
-        attested_task = answer_all(members, contracts)
+        attested_task = attest_new_task(members, contracts)
         for is_stock in (True, False) if run % 2 else (False, True):
             hash_to_g1.cache_clear()  # a real aggregator has not cached the digest's curve point
             began, used = time.perf_counter(), time.process_time()
             if is_stock:
-                await in_stock_way(attested_task, contracts)
+                await certify_like_upstream(attested_task, contracts)
             else:
-                in_our_way(attested_task)
+                certify_with_session(attested_task)
             taken = time.perf_counter() - began, time.process_time() - used
             (stock if is_stock else ours).append(taken)
     (stock_s, stock_cpu_s), (our_s, our_cpu_s) = (

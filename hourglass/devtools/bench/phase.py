@@ -5,9 +5,9 @@ import statistics
 from typing import Any
 
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.executions.status import ask_aggregators
+from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.workflow.identifiers import ExecutionId
 
 WORKFLOW = """\
@@ -28,7 +28,7 @@ STEPS = ("opened", "asked", "first attestation", "quorum", "certified", "submitt
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     """Return one row per step, with its time in ms since `PhaseStarted` was seen and its share of the total."""
-    journeys = await _journeys(operators, runs)
+    journeys = await _collect_step_times(operators, runs)
     reached = {step: [1000 * timeline[step] for timeline in journeys] for step in STEPS}
     whole = statistics.median(reached["mined"]) or 1.0
     rows, before = [], 0.0
@@ -47,20 +47,20 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     return rows
 
 
-async def _journeys(operators: int, runs: int) -> list[dict[str, float]]:
-    async with network_serving({"echo": WORKFLOW}, operators) as (_, payer):
+async def _collect_step_times(operators: int, runs: int) -> list[dict[str, float]]:
+    async with start_bench_network({"echo": WORKFLOW}, operators) as (_, payer):
         journeys = []
         for number in range(runs + WARM_UP):
             execution = await start_execution(payer, "bench-echo", b"%d" % number)
-            journeys.append(await journey(payer.network, execution))
+            journeys.append(await fetch_step_times(payer.network, execution))
         return journeys[WARM_UP:]
 
 
-async def journey(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
+async def fetch_step_times(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
     """Wait for the mined result. Return the seconds from `PhaseStarted` to each step. Raises TimeoutError."""
     async with asyncio.timeout(TIMEOUT_S):
         while True:
-            for phase in await asyncio.to_thread(ask_aggregators, config, execution):
+            for phase in await asyncio.to_thread(fetch_phase_reports, config, execution):
                 reached: dict[str, float] = phase["journey"]
                 if "mined" in reached:
                     return reached

@@ -21,7 +21,7 @@ from agent import node as agent_node
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.node_io import Connections
-from agent.self_check.watch import keep_looking
+from agent.self_check.watch import run_self_checks
 from agent.signer.opening import open_signer
 from aggregator import node as aggregator_node
 from aggregator.config import AggregatorConfig
@@ -29,14 +29,14 @@ from hourglass.bls.signatures import default_backend
 from hourglass.chain import followed_blocks, poll_schedule
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.new_blocks import Heads
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
 from hourglass.chain.watcher import watch
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.config.loading import load_settings
-from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
@@ -63,14 +63,14 @@ HOUR_S, DAY_S = 3_600, 86_400
 WARM_UP_S = 120
 ROUND_TRIP_S = 0.08
 POLL_S = 1.0
-EVENT_EVERY = 7
+EVENT_INTERVAL_BLOCKS = 7
 """Blocks between events when delays are measured."""
 
 Config = TypeVar("Config", AgentConfig, AggregatorConfig)
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class BlockTiming:
     """A chain's block time, and the range of delays with which its blocks reach the endpoint."""
 
     name: str
@@ -82,9 +82,9 @@ class Pace:
         return PacedChain(self.block_s, late_s=self.late_s, round_trip_s=ROUND_TRIP_S, **more)
 
 
-STEADY = Pace("12 s", 12, (0.5, 0.6))
-UNEVEN = Pace("12 s, 1 to 4 s late", 12, (1, 4))
-FAST = Pace("200 ms", 0.2, (0, 0.05))
+STEADY = BlockTiming("12 s", 12, (0.5, 0.6))
+UNEVEN = BlockTiming("12 s, 1 to 4 s late", 12, (1, 4))
+FAST = BlockTiming("200 ms", 0.2, (0, 0.05))
 
 
 @dataclass(slots=True)
@@ -94,7 +94,7 @@ class _Endpoint:
     url: str
     blocks: PacedChain
     requests: Counter[str] = field(default_factory=Counter)
-    _answers: dict[str, dict[str, Any]] = field(default_factory=dict)
+    _cached_responses: dict[str, dict[str, Any]] = field(default_factory=dict)
 
     async def request(self, method: str, *parameters: Any) -> Any:
         self.requests[method] += 1
@@ -112,11 +112,11 @@ class _Endpoint:
         if method == "eth_call":
             parameters = (parameters[0], "latest", *parameters[2:])
         body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
-        if body not in self._answers:
-            self._answers[body] = self._post(body)
-        if "error" in self._answers[body]:
-            raise RpcRefusedError(self._answers[body]["error"])
-        return self._answers[body]["result"]
+        if body not in self._cached_responses:
+            self._cached_responses[body] = self._post(body)
+        if "error" in self._cached_responses[body]:
+            raise RpcRefusedError(self._cached_responses[body]["error"])
+        return self._cached_responses[body]["result"]
 
     def _post(self, body: str) -> dict[str, Any]:
         """Send the request synchronously, because the virtual-time event loop does not support sockets."""
@@ -136,7 +136,7 @@ def _as_json(block: Block) -> dict[str, str]:
 async def measure(hours: int) -> list[dict[str, Any]]:
     """Return one row per combination of node type and block timing."""
     set_up_logs(logging.ERROR)
-    async with network_serving({"idle": WORKFLOW}, 1) as (network, payer):
+    async with start_bench_network({"idle": WORKFLOW}, 1) as (network, payer):
         nodes = network.agents[0], network.aggregators[0]
         for node in nodes:
             await node.process.stop()
@@ -145,9 +145,11 @@ async def measure(hours: int) -> list[dict[str, Any]]:
         aggregator = _with_defaults(load_settings(aggregator_file, AggregatorConfig))
         # No alert fires, so the URL is only a placeholder. It points to the network's own local chain.
         alerting = aggregator.model_copy(update={"alerts": AlertsConfig(url=network.anvil.rpc_url)})
-        plain, alerts = (partial(_aggregator, config, nodes[1].account) for config in (aggregator, alerting))
-        cases: tuple[tuple[str, Pace, Callable[[EvmChain], Awaitable[None]]], ...] = (
-            ("agent", STEADY, partial(_agent, agent)),
+        plain, alerts = (
+            partial(_run_aggregator, config, nodes[1].account) for config in (aggregator, alerting)
+        )
+        cases: tuple[tuple[str, BlockTiming, Callable[[EvmChain], Awaitable[None]]], ...] = (
+            ("agent", STEADY, partial(_run_agent, agent)),
             ("aggregator", STEADY, plain),
             ("aggregator with alerts", STEADY, alerts),
             ("aggregator", UNEVEN, plain),
@@ -158,7 +160,7 @@ async def measure(hours: int) -> list[dict[str, Any]]:
             endpoint = _Endpoint(
                 network.anvil.rpc_url, pace.chain(start=head.number, start_time=head.timestamp)
             )
-            count = partial(_requests_a_day, run, payer.chain, endpoint, hours * HOUR_S)
+            count = partial(_count_requests_per_day, run, payer.chain, endpoint, hours * HOUR_S)
             row = {
                 "node": name,
                 "blocks": pace.name,
@@ -175,7 +177,7 @@ def _with_defaults(config: Config) -> Config:
     return config.model_copy(update={"chain": chain, "api": None})
 
 
-async def _requests_a_day(
+async def _count_requests_per_day(
     run: Callable[[EvmChain], Awaitable[None]], chain: EvmChain, endpoint: _Endpoint, seconds: int
 ) -> int:
     clock = asyncio.get_running_loop().time
@@ -194,9 +196,9 @@ async def _awaited(running: Awaitable[None]) -> None:
     await running
 
 
-async def _agent(config: AgentConfig, chain: EvmChain) -> None:
+async def _run_agent(config: AgentConfig, chain: EvmChain) -> None:
     def ready(node: agent_node.AgentNode) -> None:
-        node.group.create_task(keep_looking(chain, config, node))
+        node.group.create_task(run_self_checks(chain, config, node))
 
     bus, handlers = MemoryBus(MemoryHub()), Handlers(DirectPerformer({}), config.handler_timeout_s)
     await bus.ensure_streams(STREAMS)
@@ -204,7 +206,7 @@ async def _agent(config: AgentConfig, chain: EvmChain) -> None:
         await agent_node.run(config, Connections(chain, bus, signer, handlers), ready)
 
 
-async def _aggregator(config: AggregatorConfig, account: Account, chain: EvmChain) -> None:
+async def _run_aggregator(config: AggregatorConfig, account: Account, chain: EvmChain) -> None:
     schedules = await open_schedules(chain, config.chain)
     assert schedules is not None
     extensions = aggregator_extensions(
@@ -215,7 +217,7 @@ async def _aggregator(config: AggregatorConfig, account: Account, chain: EvmChai
     await aggregator_node.run(config, chain, MemoryBus(MemoryHub()), account, extensions=extensions)
 
 
-def _delay_columns(pace: Pace | None, hours: int) -> dict[str, str]:
+def _delay_columns(pace: BlockTiming | None, hours: int) -> dict[str, str]:
     """Measure event delays with adaptive polling, and with plain polling every second that reads every header."""
     if pace is None:
         return {"delay_ms": "", "plain_polling_ms": ""}
@@ -231,14 +233,14 @@ def _summary(delays_s: list[float]) -> str:
     return f"mean {1_000 * statistics.mean(delays_s):.0f}, max {1_000 * max(delays_s):.0f}"
 
 
-async def event_delays(pace: Pace, seconds: float, poll_s: float = POLL_S) -> list[float]:
+async def event_delays(pace: BlockTiming, seconds: float, poll_s: float = POLL_S) -> list[float]:
     """Return the delay from each event's appearance at the endpoint until the chain follower yields it."""
-    chain, delays = pace.chain(has_event=lambda number, _: number % EVENT_EVERY == 1), []
+    chain, delays = pace.chain(has_event=lambda number, _: number % EVENT_INTERVAL_BLOCKS == 1), []
     await asyncio.sleep(pace.block_s)
     with suppress(TimeoutError):
         async with (
             asyncio.timeout(seconds),
-            aclosing(watch(chain, BlockNumber(0), poll_s, heads=Heads())) as events,
+            aclosing(watch(chain, BlockNumber(0), poll_s, heads=HeadNotifier())) as events,
         ):
             async for event in events:
                 if isinstance(event, PacedEvent):

@@ -10,38 +10,38 @@ from typing import Any
 
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, aggregator_on
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, chain_in_memory
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, chain_in_memory
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 
 LATENCY_S = 0.05
-LIMITS = (10_000, 10)
+BLOCK_RANGE_LIMITS = (10_000, 10)
 """Maximum block ranges of a log query: a typical provider's limit, and that of some free plans."""
-MOST_RANGES = 1_600
+MAX_SCANNED_RANGES = 1_600
 """Maximum number of block ranges that the full-scan baseline reads. Longer chains are extrapolated linearly."""
 
 
 def measure(blocks: int) -> list[dict[str, Any]]:
     """Return one row per block range limit."""
     set_up_logs(logging.ERROR)
-    return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in LIMITS]  # type: ignore[misc]
+    return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in BLOCK_RANGE_LIMITS]  # type: ignore[misc]
 
 
 async def _row(blocks: int, limit: int) -> dict[str, Any]:
     async with chain_in_memory(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         assert isinstance(world.chain.ledger, LongLedger)
-        ledger, workflow = world.chain.ledger, await world.registered(ONE_PHASE)
-        part = min(blocks, limit * MOST_RANGES)
+        ledger, workflow = world.chain.ledger, await world.register_workflow(ONE_PHASE)
+        part = min(blocks, limit * MAX_SCANNED_RANGES)
         ledger.skip(part)
-        endpoint = CountingChain(ledger, most_blocks=limit, latency_s=LATENCY_S)
-        all_s, all_requests = await _read_everything(endpoint)
+        endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
+        all_s, all_requests = await _scan_all_events(endpoint)
         ledger.skip(blocks - part + 1)
         endpoint.asked.clear()
         began = _now()
-        async with aggregator_on(endpoint, STRANGER) as aggregator:
-            await aggregator.until_asked(await world.executed(workflow), FIRST)
+        async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
+            await aggregator.until_asked(await world.execute(workflow), FIRST)
             start_s, requests = _now() - began, endpoint.asked.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
     return {
@@ -54,7 +54,7 @@ async def _row(blocks: int, limit: int) -> dict[str, Any]:
     }
 
 
-async def _read_everything(chain: CountingChain) -> tuple[float, int]:
+async def _scan_all_events(chain: CountingChain) -> tuple[float, int]:
     """Read all past events, as the aggregator of version 0.5.0 does. Return the seconds and requests needed."""
     began = _now()
     async with aclosing(watch(chain, await chain.start_block(), 1.0)) as events:

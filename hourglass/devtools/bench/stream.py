@@ -14,16 +14,16 @@ from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.deploy.other_chains import verifier_of
-from hourglass.cli.workflow.executing import newest, start_execution
+from hourglass.cli.deploy.other_chains import find_verifier
+from hourglass.cli.workflow.executing import require_latest_workflow, start_execution
 from hourglass.client.connection import Connection
-from hourglass.client.execution import until_ended
-from hourglass.client.streaming import proofs
+from hourglass.client.execution import wait_until_ended
+from hourglass.client.streaming import verified_proofs
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import stream_memory
-from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
-from hourglass.extensions.delivery.contracts.stream_feed import updating
+from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.records.sources import Sources
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil
@@ -57,12 +57,12 @@ PRICE = PhaseIndex(0)
 
 async def measure(streams: list[int], seconds: int, block_s: int) -> list[dict[str, Any]]:
     """Return rows for each number of concurrent streams, each kind of feed update, and each number of phases."""
-    async with _running("ticker", block_s) as bench:
-        await _set_clock(bench.network.anvil, block_s)
-        rows = [await bench.serve(number, seconds) for number in sorted(streams)]
-        rows += await bench.updates()
-    async with _running("single", 0) as bench:
-        return rows + [await bench.phases(number) for number in sorted(streams)]
+    async with _start_bench("ticker", block_s) as bench:
+        await _sync_chain_clock(bench.network.anvil, block_s)
+        rows = [await bench.measure_streams(number, seconds) for number in sorted(streams)]
+        rows += await bench.measure_feed_updates()
+    async with _start_bench("single", 0) as bench:
+        return rows + [await bench.measure_phases(number) for number in sorted(streams)]
 
 
 def memory_rows(ticks: int) -> list[dict[str, Any]]:
@@ -71,7 +71,7 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
     return [
         _row(
             f"after {sample.ticks:,} ticks",
-            missed=_missed(sample.values, sample.ticks),
+            missed=_format_missed_share(sample.values, sample.ticks),
             agent_mib=round(sample.agent_mib, 1),
             aggregator_mib=round(sample.aggregator_mib, 1),
         )
@@ -80,13 +80,15 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
 
 
 @asynccontextmanager
-async def _running(name: str, block_s: int) -> AsyncIterator["_Bench"]:
+async def _start_bench(name: str, block_s: int) -> AsyncIterator["_Bench"]:
     """Start a network and register the named workflow from `WORKFLOW`."""
-    async with network_serving({name: WORKFLOW}, block_s=block_s or None) as (network, payer):
-        yield _Bench(network, payer, await newest(payer.chain, payer.address, f"bench-{name}"))
+    async with start_bench_network({name: WORKFLOW}, block_s=block_s or None) as (network, payer):
+        yield _Bench(
+            network, payer, await require_latest_workflow(payer.chain, payer.address, f"bench-{name}")
+        )
 
 
-async def _set_clock(anvil: Anvil, block_s: int) -> None:
+async def _sync_chain_clock(anvil: Anvil, block_s: int) -> None:
     """Align the chain's clock with the system clock. Mining one block per transaction has pushed the chain ahead."""
     await anvil.request("evm_setIntervalMining", 0)
     newest = int((await anvil.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
@@ -109,7 +111,7 @@ class _Bench:
     updated_at: int = 0
     """Timestamp of the feed's latest value."""
 
-    async def serve(self, number: int, seconds: int) -> dict[str, Any]:
+    async def measure_streams(self, number: int, seconds: int) -> dict[str, Any]:
         """Measure `number` concurrent streams while a client follows the first stream."""
         new = range(self.started, number)
         await asyncio.gather(
@@ -118,7 +120,7 @@ class _Bench:
         self.started = max(self.started, number)
         await asyncio.sleep(WARM_UP_S)
         before, used = await self._counts(), self._cpu_ms()
-        latencies_ms = await self._follow(seconds)
+        latencies_ms = await self._measure_proof_latencies(seconds)
         after = await self._counts()
         due = sum(later["time"] - earlier["time"] for earlier, later in zip(before, after, strict=True))
         certified = sum(
@@ -128,16 +130,16 @@ class _Bench:
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
             median_ms=round(statistics.median(latencies_ms)),
             p99_ms=round(statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]),
-            missed=_missed(certified, due),
+            missed=_format_missed_share(certified, due),
             **self._cpu_since(used, certified),
         )
 
-    async def phases(self, number: int) -> dict[str, Any]:
+    async def measure_phases(self, number: int) -> dict[str, Any]:
         """Measure `number` concurrent executions of one COORDINATION phase, started at most once per second."""
         connection = Connection(self.payer.chain, None, SAMPLE_S)
 
         async def execute() -> None:
-            await until_ended(connection, await start_execution(self.payer, "bench-single", b""))
+            await wait_until_ended(connection, await start_execution(self.payer, "bench-single", b""))
 
         await execute()  # Warm-up: nodes load the operator tables.
         used = self._cpu_ms()
@@ -157,7 +159,7 @@ class _Bench:
         """Return the mean CPU time per value of an agent and of an aggregator since `before`."""
         return {kind: round((now - before[kind]) / max(1, values), 1) for kind, now in self._cpu_ms().items()}
 
-    async def _follow(self, seconds: int) -> list[float]:
+    async def _measure_proof_latencies(self, seconds: int) -> list[float]:
         """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time."""
         latencies_ms, until = [], time.monotonic() + seconds
         async with aclosing(self._proofs()) as proven:
@@ -170,7 +172,7 @@ class _Bench:
     def _proofs(self) -> Any:
         sources = Sources(self.payer.network.aggregators)
         connection = Connection(self.payer.chain, None, SAMPLE_S, sources=sources)
-        return proofs(connection, self.registered, PRICE, _payload(0))
+        return verified_proofs(connection, self.registered, PRICE, _payload(0))
 
     async def _counts(self) -> list[dict[str, Any]]:
         return [await asyncio.to_thread(self._latest, stream) for stream in range(self.started)]
@@ -180,17 +182,17 @@ class _Bench:
         latest: dict[str, Any] = json.loads(fetch(Request(self.network.api_url + path), 60, 60))
         return latest
 
-    async def updates(self) -> list[dict[str, Any]]:
+    async def measure_feed_updates(self) -> list[dict[str, Any]]:
         """Measure the gas of `StreamFeed.update` with all signers, then with one non-signer (first time and later)."""
         if not await self.network.anvil.request("anvil_getAutomine"):
             await self.network.anvil.request("evm_setIntervalMining", 0)
             await self.network.anvil.set_automine(True)
         feed = await self._deploy()
         await self._update(feed, everybody=True)
-        rows = [_row("update of a feed, all signed", gas=await self._usual_gas(feed, everybody=True))]
+        rows = [_row("update of a feed, all signed", gas=await self._median_update_gas(feed, everybody=True))]
         await self.network.agents[-1].process.stop()
         first = await self._update(feed, everybody=False)
-        later = await self._usual_gas(feed, everybody=False)
+        later = await self._median_update_gas(feed, everybody=False)
         return [
             *rows,
             _row("one absent, for the first time", gas=first),
@@ -199,7 +201,7 @@ class _Bench:
 
     async def _deploy(self) -> Address:
         chain, found, operator_set = self.payer.chain, self.registered, self.registered.operator_set(PRICE)
-        verifier, is_ecdsa = await verifier_of(chain, operator_set.avs, operator_set.number)
+        verifier, is_ecdsa = await find_verifier(chain, operator_set.avs, operator_set.number)
         source = (
             *(chain.chain_id, str(chain.state_machine), str(found.creator)),
             *(keccak(found.definition.name.encode()), PRICE, keccak(_payload(0))),
@@ -208,7 +210,7 @@ class _Bench:
         code = load_contract("StreamFeed").creation(source, 1, 3_600, 2, bytes(32), "")
         return (await self.payer.deploy("StreamFeed", code))[0]
 
-    async def _usual_gas(self, feed: Address, everybody: bool) -> int:
+    async def _median_update_gas(self, feed: Address, everybody: bool) -> int:
         """Return the median gas of several updates. Hash-to-curve takes a varying number of 5,000-gas iterations."""
         return statistics.median_high([await self._update(feed, everybody) for _ in range(UPDATES)])
 
@@ -218,13 +220,13 @@ class _Bench:
             async for proof in proven:
                 # A certificate signed by all operators is shorter, because it contains no non-signer proofs.
                 is_new = proof.signed.time > self.updated_at
-                if is_new and (len(proof.certificate) <= WHOLE_BYTES) == everybody:
+                if is_new and (len(proof.certificate) <= FULL_CERTIFICATE_BYTES) == everybody:
                     self.updated_at = proof.signed.time
-                    return (await self.payer.sender.send(updating(feed, proof))).gas_used
+                    return (await self.payer.sender.send(build_update_call(feed, proof))).gas_used
         raise TimeoutError
 
 
-WHOLE_BYTES = 11 * 32
+FULL_CERTIFICATE_BYTES = 11 * 32
 """Size of an ABI-encoded BN254 certificate with no non-signers."""
 COLUMNS = {
     "median_ms": "median (ms)",
@@ -242,7 +244,7 @@ def _row(label: str, **cells: object) -> dict[str, Any]:
     return {"": label} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
 
 
-def _missed(values: int, ticks: int) -> str:
+def _format_missed_share(values: int, ticks: int) -> str:
     return f"{100 * (1 - values / max(1, ticks)):.1f} %"
 
 

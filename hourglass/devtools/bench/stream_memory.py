@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.cli.common.progress import got_to
-from hourglass.devtools.bench.memory import Nodes, started
+from hourglass.cli.common.progress import update_progress
+from hourglass.devtools.bench.memory import Nodes, start_nodes
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
@@ -47,22 +47,22 @@ def measure(counts: Sequence[int]) -> list[StreamMemory]:
 
 async def _measure(counts: Sequence[int]) -> list[StreamMemory]:
     found, elapsed_s = [], 0
-    async with started(ticker) as nodes:
+    async with start_nodes(ticker) as nodes:
         nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
         for count in counts:
             # The execution starts with the first block.
             while elapsed_s < count + BLOCK_S:
                 await asyncio.sleep(BLOCK_S)
                 nodes.ledger.mine(BLOCK_S)
-                nodes.forget()
+                nodes.prune()
                 elapsed_s += BLOCK_S
-                got_to(elapsed_s, counts[-1])
+                update_progress(elapsed_s, counts[-1])
             sizes = nodes.sizes()
-            found.append(StreamMemory(*_latest(nodes), sizes["agent"], sizes["aggregator"]))
+            found.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
     return found
 
 
-def _latest(nodes: Nodes) -> tuple[int, int]:
+def _latest_certified_tick(nodes: Nodes) -> tuple[int, int]:
     """Return the latest certified tick and the number of values so far, or zeros if no tick is certified yet."""
     for stored in reversed(nodes.hub.streams[PHASES.name].messages):
         if isinstance(message := decode(stored.data), TickCertificate):

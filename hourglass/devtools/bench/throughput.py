@@ -33,9 +33,12 @@ from hourglass.testing.local_network import temporary_folder
 from hourglass.workflow.identifiers import Digest, WorkflowId
 
 MACHINE = load_contract("WorkflowStateMachine")
-ENDED = ["0x" + MACHINE.topic("WorkflowCompleted").hex(), "0x" + MACHINE.topic("WorkflowFailed").hex()]
+END_EVENT_TOPICS = [
+    "0x" + MACHINE.topic("WorkflowCompleted").hex(),
+    "0x" + MACHINE.topic("WorkflowFailed").hex(),
+]
 
-ONE_OF = {"aggregators": "the aggregator", "agents": "the agent", "handlers": "its handlers"}
+SINGULAR_LABELS = {"aggregators": "the aggregator", "agents": "the agent", "handlers": "its handlers"}
 PHASES = 3
 WORKFLOW = """\
 from hourglass import Context, Workflow
@@ -61,16 +64,16 @@ WARM_UP = 5
 """Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 POLL_S = 0.05
 """Polling interval. It must be much shorter than an execution, or concurrency drops below the target."""
-SIGNAL_S = 0.01
+SAMPLE_FILE_POLL_S = 0.01
 PAIRING_EVERY_S = 0.5
 TIMEOUT_S = 900.0
-ANSWER_S = 60.0
+RPC_TIMEOUT_S = 60.0
 GAS = hex(10_000_000)
-STARTED_NETWORK = Path(__file__).with_name("started_network.py")
-SAMPLING = Path(__file__).with_name("sampling")
-SAMPLED = ("aggregators", "agents")
-ROLES = (*SAMPLED, "handlers", "chain", "bus")
-PARTS = {
+NETWORK_SCRIPT = Path(__file__).with_name("started_network.py")
+PROFILER_DIR = Path(__file__).with_name("sampling")
+PROFILED_ROLES = ("aggregators", "agents")
+ROLES = (*PROFILED_ROLES, "handlers", "chain", "bus")
+ACTIVITY_PATHS = {
     "decode": ("hourglass/chain/decoding", "hourglass/chain/codec", "hourglass/workflow/abi"),
     "send": ("hourglass/chain/transactions/", "hourglass/chain/sender", "hourglass/chain/signing"),
     "follow events": (
@@ -85,7 +88,7 @@ PARTS = {
     "decide": ("aggregator/", "agent/"),
 }
 """Activity categories and the file paths (also of older versions) that identify them in a stack. First match wins."""
-REST = "event loop, connections"
+OTHER_ACTIVITY = "event loop, connections"
 
 
 @dataclass(slots=True)
@@ -102,20 +105,20 @@ class Network:
     seconds: float = 0.0
     cpu: Counter[str] = field(default_factory=Counter)
     """CPU time in milliseconds, by process role."""
-    parts: Counter[tuple[str, str]] = field(default_factory=Counter)
+    activity_samples: Counter[tuple[str, str]] = field(default_factory=Counter)
     """Stack sample counts, by node role and activity category."""
 
-    async def take_turn(self, executions: int, at_once: int) -> None:
+    async def measure_round(self, executions: int, at_once: int) -> None:
         """Run one round of executions and add its elapsed time, CPU time and stack samples to the totals."""
-        seen = await self._seen()
-        before, began = self._used(), time.monotonic()
-        await self.work(executions, at_once)
+        seen = await self._collect_stack_samples()
+        before, began = self._cpu_ms_by_role(), time.monotonic()
+        await self.run_executions(executions, at_once)
         self.seconds += time.monotonic() - began
         self.phases += executions * PHASES
-        self.cpu.update(self._used() - before)
-        self.parts.update(await self._seen() - seen)
+        self.cpu.update(self._cpu_ms_by_role() - before)
+        self.activity_samples.update(await self._collect_stack_samples() - seen)
 
-    def _used(self) -> Counter[str]:
+    def _cpu_ms_by_role(self) -> Counter[str]:
         agents = self.started["agents"]
         pids = {
             "aggregators": self.started["aggregators"],
@@ -126,7 +129,7 @@ class Network:
         }
         return Counter({role: sum(map(cpu_ms, pids[role])) for role in ROLES})
 
-    async def work(self, executions: int, at_once: int) -> None:
+    async def run_executions(self, executions: int, at_once: int) -> None:
         """Run `executions` executions, at most `at_once` concurrently, and wait until all have ended."""
         ended: set[str] = set()
         block, begun = await self.rpc.request("eth_blockNumber"), 0
@@ -138,24 +141,28 @@ class Network:
                     )
                     begun += 1
                 await asyncio.sleep(POLL_S)
-                log_filter = {"address": self.started["state_machine"], "fromBlock": block, "topics": [ENDED]}
+                log_filter = {
+                    "address": self.started["state_machine"],
+                    "fromBlock": block,
+                    "topics": [END_EVENT_TOPICS],
+                }
                 for log in await self.rpc.request("eth_getLogs", log_filter):
-                    if log["topics"][0] != ENDED[0]:
+                    if log["topics"][0] != END_EVENT_TOPICS[0]:
                         raise ChainError(Reason.TRANSACTION_FAILED, "A benchmark execution failed.")
                     ended.add(log["topics"][1])
                     block = log["blockNumber"]
 
-    async def _seen(self) -> Counter[tuple[str, str]]:
+    async def _collect_stack_samples(self) -> Counter[tuple[str, str]]:
         seen: Counter[tuple[str, str]] = Counter()
-        for role in SAMPLED:
+        for role in PROFILED_ROLES:
             for pid in self.started[role]:
                 file = self.stacks / f"{pid}.json"
                 file.unlink(missing_ok=True)
                 os.kill(pid, signal.SIGUSR2)
                 while not file.exists():
-                    await asyncio.sleep(SIGNAL_S)
+                    await asyncio.sleep(SAMPLE_FILE_POLL_S)
                 for stack, times in json.loads(file.read_text("utf-8")).items():
-                    seen[role, _part_of(stack)] += times
+                    seen[role, _classify_stack(stack)] += times
         return seen
 
 
@@ -180,12 +187,12 @@ async def measure(
             starting = _start(name, python, f"{folder / 'steps.py'}:steps", operators, aggregators, samples)
             networks.append(await stack.enter_async_context(starting))
         for network in networks:
-            await network.work(WARM_UP, WARM_UP)
+            await network.run_executions(WARM_UP, WARM_UP)
         timing = asyncio.create_task(_time_pairings(pairings))
         stack.callback(timing.cancel)
         for turn in range(turns):
             for network in networks if turn % 2 else reversed(networks):
-                await network.take_turn(executions, at_once)
+                await network.measure_round(executions, at_once)
         return _rows(networks, operators, aggregators, statistics.median(pairings))
 
 
@@ -206,10 +213,10 @@ async def _start(
     name: str, python: Path, spec: str, operators: int, aggregators: int, stacks: Path
 ) -> AsyncIterator[Network]:
     process = await asyncio.create_subprocess_exec(
-        *(python, "-P", STARTED_NETWORK, spec, str(operators), str(aggregators)),
+        *(python, "-P", NETWORK_SCRIPT, spec, str(operators), str(aggregators)),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
-        env=os.environ | {"PYTHONPATH": str(SAMPLING), "BENCH_STACKS": str(stacks)},
+        env=os.environ | {"PYTHONPATH": str(PROFILER_DIR), "BENCH_STACKS": str(stacks)},
         process_group=0,
     )
     assert process.stdin is not None
@@ -219,7 +226,7 @@ async def _start(
         if not line:
             raise invalid_config(f"The local network of {name} failed to start; see the output above.")
         started = json.loads(line)
-        async with open_rpc(started["rpc_url"], ANSWER_S) as rpc:
+        async with open_rpc(started["rpc_url"], RPC_TIMEOUT_S) as rpc:
             yield Network(name, started, rpc, stacks, await _register(rpc, started, spec))
     finally:
         process.stdin.close()
@@ -267,8 +274,11 @@ def _children_of(pid: int) -> list[int]:
     return [int(child) for child in found.split()]
 
 
-def _part_of(stack: str) -> str:
-    return next((part for part, files in PARTS.items() if any(file in stack for file in files)), REST)
+def _classify_stack(stack: str) -> str:
+    return next(
+        (part for part, files in ACTIVITY_PATHS.items() if any(file in stack for file in files)),
+        OTHER_ACTIVITY,
+    )
 
 
 def _rows(
@@ -295,21 +305,25 @@ def _rows(
     }
     for role, number in process_counts.items():
         used = [network.cpu[role] / network.phases / number for network in networks]
-        name = f"each of {number} {role}" if number > 1 else ONE_OF.get(role, role)
+        name = f"each of {number} {role}" if number > 1 else SINGULAR_LABELS.get(role, role)
         rows.append(row(f"CPU for a phase, {name} (ms)", used))
         rows.append(
             row(f"CPU for a phase, {name} (pairing checks)", [used_ms / pairing_ms for used_ms in used])
         )
-    for role in SAMPLED:
-        for part in (*PARTS, REST):
+    for role in PROFILED_ROLES:
+        for part in (*ACTIVITY_PATHS, OTHER_ACTIVITY):
             used = [
                 network.cpu[role]
                 / network.phases
                 / process_counts[role]
-                * network.parts[role, part]
+                * network.activity_samples[role, part]
                 / max(
                     1,
-                    sum(times for (sampled_role, _), times in network.parts.items() if sampled_role == role),
+                    sum(
+                        times
+                        for (sampled_role, _), times in network.activity_samples.items()
+                        if sampled_role == role
+                    ),
                 )
                 for network in networks
             ]

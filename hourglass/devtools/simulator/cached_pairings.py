@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from hourglass.bls.curve import Backend, G1Point, G2Point, hash_to_g1
 
-MAX_REMEMBERED = 1_024
+MAX_CACHE_ENTRIES = 1_024
 
 
 class CachingBackend:
@@ -19,7 +19,7 @@ class CachingBackend:
         self.inner, self.name = inner, inner.name
         self.g1_sum, self.g1_combine = inner.g1_sum, inner.g1_combine
         self.g2_sum, self.g2_combine = inner.g2_sum, inner.g2_combine
-        self._in_subgroup = lru_cache(MAX_REMEMBERED)(inner.g2_in_subgroup)
+        self._in_subgroup = lru_cache(MAX_CACHE_ENTRIES)(inner.g2_in_subgroup)
         self._paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = {}
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
@@ -34,7 +34,7 @@ class CachingBackend:
         """Return the cached result of the pairing check."""
         key = tuple(pairs)
         if key not in self._paired:
-            if len(self._paired) >= MAX_REMEMBERED:
+            if len(self._paired) >= MAX_CACHE_ENTRIES:
                 self._paired.clear()
             self._paired[key] = self.inner.pairing_is_one(key)
         return self._paired[key]

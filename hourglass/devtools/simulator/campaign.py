@@ -13,7 +13,7 @@ from hourglass.devtools.simulator.invariants import Counts
 from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 
-CHUNK = 4
+SEEDS_PER_CHUNK = 4
 """Number of seeds assigned to a worker process at a time."""
 
 
@@ -59,9 +59,9 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
     if workers == 1 or len(seeds) == 1:
         yield from map(run, seeds)
         return
-    with ProcessPoolExecutor(workers, initializer=_end_with_parent) as pool:
+    with ProcessPoolExecutor(workers, initializer=_exit_with_parent) as pool:
         try:
-            yield from pool.map(run, seeds, chunksize=CHUNK)
+            yield from pool.map(run, seeds, chunksize=SEEDS_PER_CHUNK)
         except BaseException:
             # Otherwise, shutting down the pool would wait minutes for the running seeds.
             for worker in multiprocessing.active_children():
@@ -69,10 +69,10 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
             raise
 
 
-def _end_with_parent() -> None:
+def _exit_with_parent() -> None:
     """Make this worker exit when its parent does, even if the parent is already gone, and shield it from Ctrl-C.
 
-    `group_of_this_process` is not sufficient: a worker could join the group after all its members were killed.
+    `child_process_group` is not sufficient: a worker could join the group after all its members were killed.
     """
     os.setpgid(0, 0)
     parent = multiprocessing.parent_process()
@@ -85,7 +85,7 @@ def _end_with_parent() -> None:
     threading.Thread(target=watch, daemon=True).start()
 
 
-def shortened(outcome: SeedResult) -> SeedResult:
+def shrink_failure(outcome: SeedResult) -> SeedResult:
     """Shrink a failing seed to a minimal set of faults that still violates an invariant, and return that run."""
 
     def fails(numbers: Iterable[int]) -> bool:
@@ -120,11 +120,11 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         f"| seeds with invariant violations | {len(tally.failed):,} |",
         f"| phases completed | {tally.completed:,} |",
         f"| phases completed speculatively | {tally.ahead:,} |",
-        f"| phases with discarded speculative signatures | {tally.in_vain:,} |",
+        f"| phases with discarded speculative signatures | {tally.speculation_discarded:,} |",
         f"| messages from honest operators | {tally.messages:,} |",
         *(f"| {kind}s checked by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
-        f"| message mutations by the adversary | {tally.played.total():,} |",
-        f"| distinct mutations, by message type and field | {len(tally.played):,} |",
+        f"| message mutations by the adversary | {tally.mutations.total():,} |",
+        f"| distinct mutations, by message type and field | {len(tally.mutations):,} |",
         f"| submissions mined | {tally.transactions:,} |",
         f"| duplicate submissions | {tally.duplicates:,} |",
         f"| duplicates per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
@@ -143,20 +143,20 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
     return "\n".join(lines) + "\n"
 
 
-MAX_RUNS = 200
+MAX_SHRINK_RUNS = 200
 """Maximum number of simulations for shrinking. At this limit, the shortest failing list so far is used."""
 
 
 def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
     """Return a minimal subset of faults that still fails, by delta debugging (Zeller & Hildebrandt, 2002).
 
-    `fails` must be true for the full list `numbers`, and is called with up to `MAX_RUNS` non-empty subsets. Removing
+    `fails` must be true for the full list `numbers`, and is called with up to `MAX_SHRINK_RUNS` non-empty subsets. Removing
     any single fault from the result makes the simulation pass, unless the run limit was reached.
     """
     kept, parts, runs = list(numbers), 2, 0
     if fails(()):
         return ()
-    while len(kept) > 1 and runs < MAX_RUNS:
+    while len(kept) > 1 and runs < MAX_SHRINK_RUNS:
         size = -(-len(kept) // parts)
         for start in range(0, len(kept), size):
             rest = kept[:start] + kept[start + size :]
@@ -164,7 +164,7 @@ def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tu
             if fails(rest):
                 kept, parts = rest, max(2, parts - 1)
                 break
-            if runs >= MAX_RUNS:
+            if runs >= MAX_SHRINK_RUNS:
                 break
         else:
             if parts >= len(kept):

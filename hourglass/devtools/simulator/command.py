@@ -11,19 +11,19 @@ import typer
 from rich.progress import track
 
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show_one
-from hourglass.cli.common.progress import working
+from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.refusals import invalid_config, unknown_name
-from hourglass.cli.common.screen import err, note, out
-from hourglass.devtools.simulator.campaign import CampaignTotals, replay_command, run_seeds, shortened
+from hourglass.cli.common.screen import err, out, print_note
+from hourglass.devtools.simulator.campaign import CampaignTotals, replay_command, run_seeds, shrink_failure
 from hourglass.devtools.simulator.campaign import report as page
 from hourglass.devtools.simulator.invariants import Counts
 from hourglass.devtools.simulator.plan import FaultKind, Plan
-from hourglass.devtools.simulator.schedule_invariants import AT_TIMES, FOR_EVENTS
+from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL, TIMED_STARTS_LABEL
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 
 ALL, NONE = "all", "none"
-REPORTED_EVERY = 100
+SEEDS_PER_REPORT = 100
 """Number of seeds between updates of the report file, so that a long run can be stopped without losing results."""
 
 
@@ -66,16 +66,16 @@ def sim(
     replay it with a minimal set of faults, and exits with status 1.
     """
     if list_faults:
-        show_one(output, {kind.name.lower(): kind.value for kind in FaultKind})
+        show_record(output, {kind.name.lower(): kind.value for kind in FaultKind})
         return
     if trace is not None and seeds > 1:
         raise typer.BadParameter("--trace works with one seed only: use --seed without --seeds.")
     _check_folders(trace, report)
-    plan = Plan(operators, aggregators, phases, _kinds(faults), other_chain=other_chain)
+    plan = Plan(operators, aggregators, phases, _parse_fault_kinds(faults), other_chain=other_chain)
     tally = CampaignTotals()
     if seeds == 1:
-        with ending_at_once(), working("Simulating"):
-            result = simulate(plan, seed, _numbers(only), keep_trace=trace is not None)
+        with exit_immediately_on_interrupt(), show_progress("Simulating"):
+            result = simulate(plan, seed, _parse_fault_numbers(only), keep_trace=trace is not None)
         tally.add(result)
         if trace is not None:
             trace.write_text("\n".join(result.trace) + "\n", encoding="utf-8")
@@ -91,20 +91,20 @@ def sim(
             disable=not err.is_terminal,
         ):
             tally.add(result)
-            if report is not None and tally.seeds % REPORTED_EVERY == 0:
+            if report is not None and tally.seeds % SEEDS_PER_REPORT == 0:
                 report.write_text(page(plan, tally), encoding="utf-8")
         _show_tally(output, tally)
     if report is not None:
         report.write_text(page(plan, tally), encoding="utf-8")
-    with ending_at_once():
+    with exit_immediately_on_interrupt():
         for result in tally.failed:
-            _tell(result, shrink and only == ALL)
+            _print_failure(result, shrink and only == ALL)
     if tally.failed:
         raise typer.Exit(Exit.FAILED)
 
 
 @contextmanager
-def ending_at_once() -> Iterator[None]:
+def exit_immediately_on_interrupt() -> Iterator[None]:
     """Exit the process immediately on Ctrl-C.
 
     A simulation has nothing to clean up, and each of its many asyncio tasks would otherwise report the interruption.
@@ -112,7 +112,7 @@ def ending_at_once() -> Iterator[None]:
 
     def end(*_: object) -> None:
         err.show_cursor()
-        note("Stopped.")
+        print_note("Stopped.")
         os._exit(128 + signal.SIGINT)
 
     before = signal.signal(signal.SIGINT, end)
@@ -129,7 +129,7 @@ def _check_folders(*files: Path | None) -> None:
             raise invalid_config(f"{file}: the folder does not exist or is not writable.")
 
 
-def _kinds(text: str) -> frozenset[FaultKind]:
+def _parse_fault_kinds(text: str) -> frozenset[FaultKind]:
     if text in (ALL, NONE):
         return frozenset(FaultKind) if text == ALL else frozenset()
     names = {kind.name.lower(): kind for kind in FaultKind}
@@ -139,7 +139,7 @@ def _kinds(text: str) -> frozenset[FaultKind]:
     return frozenset(names[name] for name in text.split(","))
 
 
-def _numbers(text: str) -> tuple[int, ...] | None:
+def _parse_fault_numbers(text: str) -> tuple[int, ...] | None:
     if text in (ALL, NONE):
         return None if text == ALL else ()
     try:
@@ -151,13 +151,13 @@ def _numbers(text: str) -> tuple[int, ...] | None:
 
 
 def _show_outcome(output: Format, result: SeedResult) -> None:
-    show_one(
+    show_record(
         output,
         {
             "seed": result.seed,
             "trace": result.trace_digest,
             "faults": len(result.faults),
-            **_counted(result.counts),
+            **_count_fields(result.counts),
             "duplicates among them": result.counts.duplicates,
             "simulated seconds": round(result.virtual_s),
             "phases per second of CPU": round(result.counts.completed / result.cpu_s) if result.cpu_s else 0,
@@ -167,11 +167,11 @@ def _show_outcome(output: Format, result: SeedResult) -> None:
 
 
 def _show_tally(output: Format, tally: CampaignTotals) -> None:
-    show_one(
+    show_record(
         output,
         {
             "seeds": tally.seeds,
-            **_counted(tally),
+            **_count_fields(tally),
             "duplicates per 1,000 phases": round(tally.duplicates_per_thousand, 2),
             "simulated hours": round(tally.virtual_s / 3600, 1),
             "phases per second of CPU": round(tally.phases_per_cpu_s),
@@ -180,20 +180,21 @@ def _show_tally(output: Format, tally: CampaignTotals) -> None:
     )
 
 
-def _counted(counts: Counts) -> dict[str, int]:
+def _count_fields(counts: Counts) -> dict[str, int]:
     return {
         "phases completed": counts.completed,
         "signed ahead of their start": counts.ahead,
-        "signed ahead in vain": counts.in_vain,
-        "executions started by schedules": counts.scheduled[AT_TIMES] + counts.scheduled[FOR_EVENTS],
+        "signed ahead in vain": counts.speculation_discarded,
+        "executions started by schedules": counts.scheduled[TIMED_STARTS_LABEL]
+        + counts.scheduled[EVENT_STARTS_LABEL],
         "submissions mined": counts.transactions,
         "signatures judged": counts.judged.total(),
-        "moves of the adversary": counts.played.total(),
+        "moves of the adversary": counts.mutations.total(),
     }
 
 
-def _tell(result: SeedResult, shorten: bool) -> None:
-    short = shortened(result) if shorten else result
+def _print_failure(result: SeedResult, shorten: bool) -> None:
+    short = shrink_failure(result) if shorten else result
     out.print(f"\nSeed {result.seed} violated an invariant", style="red")
     for violation in short.violations or result.violations:
         out.print(f"  {violation}")

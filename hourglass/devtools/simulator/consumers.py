@@ -11,13 +11,13 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, PhaseIndex, WorkflowId
 
-TAKER, REFUSER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
-RECEIVER = Address(b"\xc3" * ADDRESS_BYTES)
+ACCEPTING_CONSUMER, REVERTING_CONSUMER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
+CRE_RECEIVER = Address(b"\xc3" * ADDRESS_BYTES)
 """A consumer written for Chainlink's CRE, which receives neither an execution's initiator nor its number."""
 
 
-def _refuse(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
-    raise ConsumerReverted.saying("not now")
+def _always_revert(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
+    raise ConsumerReverted.with_message("not now")
 
 
 @dataclass(slots=True)
@@ -27,24 +27,24 @@ class Consumers:
     ledger: Ledger
 
     def __post_init__(self) -> None:
-        self.ledger.code[REFUSER] = MemoryConsumer(_refuse)
-        self.ledger.code[RECEIVER] = MemoryConsumer(is_receiver=True)
-        self.mend()
+        self.ledger.code[REVERTING_CONSUMER] = MemoryConsumer(_always_revert)
+        self.ledger.code[CRE_RECEIVER] = MemoryConsumer(is_receiver=True)
+        self.restore()
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         """Restore the accepting consumer to normal operation."""
-        self.ledger.code[TAKER] = MemoryConsumer()
+        self.ledger.code[ACCEPTING_CONSUMER] = MemoryConsumer()
 
-    def refuse(self) -> None:
+    def start_reverting(self) -> None:
         """Make the accepting consumer revert on every call."""
-        self.ledger.code[TAKER] = MemoryConsumer(_refuse)
+        self.ledger.code[ACCEPTING_CONSUMER] = MemoryConsumer(_always_revert)
 
-    def vanish(self) -> None:
+    def remove_code(self) -> None:
         """Remove the accepting consumer's code from the chain."""
-        self.ledger.code.pop(TAKER, None)
+        self.ledger.code.pop(ACCEPTING_CONSUMER, None)
 
 
-def naming(workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> CallContract:
+def set_consumer_call(workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> CallContract:
     """Build the `setConsumer` call with which a workflow's creator sets a phase's consumer."""
     data = load_contract("Deliveries").call(
         "setConsumer", workflow_id, phase, str(consumer.account), consumer.gas_limit

@@ -14,7 +14,7 @@ from enum import Enum
 
 from agent.journal.port import JournalEntry
 from hourglass.bus.permissions import Access
-from hourglass.bus.port import Notes, StreamSpec, Subjects
+from hourglass.bus.port import MetadataProvider, StreamSpec, SubjectFilter
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
@@ -38,7 +38,7 @@ class CrashPoint(Enum):
     READ = "before a read request"
 
 
-AGENT_STEPS = (
+AGENT_CRASH_POINTS = (
     CrashPoint.BEFORE_PUBLISH,
     CrashPoint.AFTER_PUBLISH,
     CrashPoint.BEFORE_ACK,
@@ -47,7 +47,7 @@ AGENT_STEPS = (
     CrashPoint.AFTER_WRITE,
     CrashPoint.READ,
 )
-AGGREGATOR_STEPS = (
+AGGREGATOR_CRASH_POINTS = (
     CrashPoint.BEFORE_PUBLISH,
     CrashPoint.AFTER_PUBLISH,
     CrashPoint.BEFORE_ACK,
@@ -62,34 +62,34 @@ AGGREGATOR_STEPS = (
 class NodeRun:
     """One lifetime of a node's process, from start to crash."""
 
-    died: Callable[[], None]
+    on_crash: Callable[[], None]
     """Callback invoked once when the process is killed."""
     alive: bool = True
     armed: CrashPoint | None = None
     """The crash point at which the process will be killed, if any."""
-    spared: int = 0
+    passes_before_crash: int = 0
     """Number of times the process may pass the armed crash point before it is killed."""
     passed: Counter[CrashPoint] = field(default_factory=Counter)
 
-    def passes(self, step: CrashPoint) -> bool:
+    def survives(self, step: CrashPoint) -> bool:
         """Pass a crash point from synchronous code. Return True if the process is still alive."""
         if not self.alive:
             return False
         self.passed[step] += 1
-        if self.armed is step and self.passed[step] > self.spared:
-            self.end()
+        if self.armed is step and self.passed[step] > self.passes_before_crash:
+            self.kill()
         return self.alive
 
     async def reach(self, step: CrashPoint) -> None:
         """Pass a crash point. Blocks forever if the process is dead."""
-        if not self.passes(step):
+        if not self.survives(step):
             await asyncio.get_running_loop().create_future()
 
-    def end(self) -> None:
+    def kill(self) -> None:
         """Kill the process, as SIGKILL would."""
         if self.alive:
             self.alive = False
-            self.died()
+            self.on_crash()
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +101,7 @@ class CrashableDelivery:
     redelivered: bool
     traceparent: str | None
     _inner: MemoryDelivery
-    _life: NodeRun
+    _process: NodeRun
 
     @property
     def backlog_age_s(self) -> float:
@@ -110,16 +110,16 @@ class CrashableDelivery:
 
     async def ack(self) -> None:
         """Acknowledge the message, with crash points before and after."""
-        await self._life.reach(CrashPoint.BEFORE_ACK)
+        await self._process.reach(CrashPoint.BEFORE_ACK)
         await self._inner.ack()
-        await self._life.reach(CrashPoint.AFTER_ACK)
+        await self._process.reach(CrashPoint.AFTER_ACK)
 
 
 OutgoingMessages = Callable[[str, bytes], list[tuple[str, bytes]]]
 """A hook that maps a node's outgoing message to the messages actually published. Honest nodes change nothing."""
 
 
-def honestly(subject: str, data: bytes) -> list[tuple[str, bytes]]:
+def send_unchanged(subject: str, data: bytes) -> list[tuple[str, bytes]]:
     """Return the message unchanged, as an honest node sends it."""
     return [(subject, data)]
 
@@ -129,8 +129,8 @@ class CrashableBus:
     """A `bus.port.Bus` of a node that can crash."""
 
     inner: MemoryBus
-    life: NodeRun
-    says: OutgoingMessages = honestly
+    process: NodeRun
+    says: OutgoingMessages = send_unchanged
 
     @property
     def clock_ahead_s(self) -> float:
@@ -139,20 +139,20 @@ class CrashableBus:
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
         """Create the streams on the wrapped bus, after passing a crash point."""
-        await self.life.reach(CrashPoint.READ)
+        await self.process.reach(CrashPoint.READ)
         await self.inner.ensure_streams(streams)
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
         """Check the streams on the wrapped bus, after passing a crash point."""
-        await self.life.reach(CrashPoint.READ)
+        await self.process.reach(CrashPoint.READ)
         await self.inner.check(streams, access)
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
         """Publish a message through the outgoing hook, with crash points before and after."""
-        await self.life.reach(CrashPoint.BEFORE_PUBLISH)
+        await self.process.reach(CrashPoint.BEFORE_PUBLISH)
         for message in self.says(subject, data):
             await self.inner.publish(*message, traceparent)
-        await self.life.reach(CrashPoint.AFTER_PUBLISH)
+        await self.process.reach(CrashPoint.AFTER_PUBLISH)
 
     @asynccontextmanager
     async def subscribe(
@@ -160,8 +160,8 @@ class CrashableBus:
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes = dict,
-        only: Subjects = lambda _: (),
+        notes: MetadataProvider = dict,
+        only: SubjectFilter = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[CrashableDelivery]]:
         """Subscribe on the wrapped bus, and wrap each message so that its acknowledgement can crash."""
         async with (
@@ -170,16 +170,16 @@ class CrashableBus:
         ):
             yield deliveries
 
-    async def listeners(
-        self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
+    async def count_listeners(
+        self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
         """Return the wrapped bus's listener count, after passing a crash point."""
-        await self.life.reach(CrashPoint.READ)
-        return await self.inner.listeners(stream, durable, subjects, notes)
+        await self.process.reach(CrashPoint.READ)
+        return await self.inner.count_listeners(stream, durable, subjects, notes)
 
-    async def certified_until(self) -> float | None:
+    async def certificate_expiry(self) -> float | None:
         """Return the expiry time of the wrapped bus's TLS certificates, if any."""
-        return await self.inner.certified_until()
+        return await self.inner.certificate_expiry()
 
     async def _deliveries(
         self, inner: AsyncIterator[MemoryDelivery]
@@ -191,7 +191,7 @@ class CrashableBus:
                 delivery.redelivered,
                 delivery.traceparent,
                 delivery,
-                self.life,
+                self.process,
             )
 
 
@@ -201,20 +201,20 @@ class Disk:
 
     journal: MemoryJournal = field(default_factory=MemoryJournal)
     full: bool = False
-    restored: int = 0
+    restore_count: int = 0
     """Number of times the disk has lost data by being restored or wiped."""
-    copies: list[tuple[float, MemoryJournal]] = field(default_factory=list)
+    backups: list[tuple[float, MemoryJournal]] = field(default_factory=list)
     """Journal backups, each with the time it was taken."""
 
     def back_up(self, now: float) -> None:
         """Make a backup."""
-        self.copies.append((now, self.journal.copy()))
+        self.backups.append((now, self.journal.copy()))
 
     def restore(self, before: float) -> None:
         """Restore the latest backup taken before `before`, or an empty journal if there is none."""
-        old = [copy for at, copy in self.copies if at < before]
+        old = [copy for at, copy in self.backups if at < before]
         self.journal = old[-1].copy() if old else MemoryJournal()
-        self.restored += 1
+        self.restore_count += 1
 
 
 @dataclass(slots=True)
@@ -222,7 +222,7 @@ class CrashableJournal:
     """A `SlotJournal` of a process that can crash."""
 
     disk: Disk
-    life: NodeRun
+    process: NodeRun
     signed: Callable[[Observation | Attestation], None] = lambda _: None
     """Callback invoked as soon as a signature is journaled, since the node may publish it much later."""
 
@@ -244,28 +244,28 @@ class CrashableJournal:
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
         """Return the slot's journaled attestations. Raises SignerError after a crash."""
-        self._require_life()
+        self._require_alive()
         return self.disk.journal.attestations(slot)
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
         """Return the slot's journaled observation, if any. Raises SignerError after a crash."""
-        self._require_life()
+        self._require_alive()
         return self.disk.journal.observation(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
         """Return the slot's journal entry, if any. Raises SignerError after a crash."""
-        self._require_life()
+        self._require_alive()
         return self.disk.journal.attestation(slot)
 
-    def may_have(self, slot: ObservationSlot | Slot) -> bool:
+    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Delegate to the journal on disk. Raises SignerError after a crash."""
-        self._require_life()
-        return self.disk.journal.may_have(slot)
+        self._require_alive()
+        return self.disk.journal.may_contain(slot)
 
-    def is_past(self, slot: ObservationSlot | Slot) -> bool:
+    def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Delegate to the journal on disk. Raises SignerError after a crash."""
-        self._require_life()
-        return self.disk.journal.is_past(slot)
+        self._require_alive()
+        return self.disk.journal.is_pruned(slot)
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
         """Journal an attestation, with crash points before and after the write."""
@@ -283,20 +283,20 @@ class CrashableJournal:
         self._after_write()
         return kept
 
-    def one_commit(self) -> AbstractContextManager[None]:
+    def transaction(self) -> AbstractContextManager[None]:
         """Return a context manager that groups journal writes into one commit."""
-        return self.disk.journal.one_commit()
+        return self.disk.journal.transaction()
 
     def _before_write(self) -> None:
-        self.life.passes(CrashPoint.BEFORE_WRITE)
-        self._require_life()
+        self.process.survives(CrashPoint.BEFORE_WRITE)
+        self._require_alive()
         if self.disk.full:
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, "No space left on device.")
 
     def _after_write(self) -> None:
-        self.life.passes(CrashPoint.AFTER_WRITE)
-        self._require_life()
+        self.process.survives(CrashPoint.AFTER_WRITE)
+        self._require_alive()
 
-    def _require_life(self) -> None:
-        if not self.life.alive:
+    def _require_alive(self) -> None:
+        if not self.process.alive:
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, "The simulated process has crashed.")

@@ -6,33 +6,39 @@ from dataclasses import replace
 from hourglass.devtools.simulator.crashes import CrashPoint
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.node import RESTART_S, SimulatedNode
-from hourglass.devtools.simulator.plan import DEPTHS, FaultKind, InjectedFault, liars, stakes
+from hourglass.devtools.simulator.plan import (
+    REORG_DEPTHS,
+    FaultKind,
+    InjectedFault,
+    choose_byzantine_operators,
+    stakes,
+)
 from hourglass.testing.fakes.bus import Faults
 from hourglass.workflow.events import PhaseCompleted
 
-MOST_LOST = 0.3
-MOST_REPEATED = 0.5
+MAX_DROP_RATE = 0.3
+MAX_DUPLICATE_RATE = 0.5
 DELAY_S = (0.2, 0.6)
-MOST_LAG = 20
-FEE_RISE = 10
-SLOWEST_S = 30.0
-CLOCKS_S = (-3_600.0, -5.0, 5.0, 50.0, 3_600.0)
+MAX_LAG_BLOCKS = 20
+FEE_SPIKE_FACTOR = 10
+MAX_HANDLER_DELAY_S = 30.0
+CLOCK_SKEWS_S = (-3_600.0, -5.0, 5.0, 50.0, 3_600.0)
 """Possible offsets of a skewed clock, in seconds. Positive values run ahead."""
-POWER_BACK_S = 5.0
+MAX_OUTAGE_S = 5.0
 """Maximum downtime when all nodes are killed. It is short, so nodes resume open phases from their journals."""
-TRUSTED_S = 75.0
+STALE_JOURNAL_AGE_S = 75.0
 """Age beyond which an agent treats its journal as stale: the freshness limit plus the heartbeat interval."""
-MOST_SEEN = 3
+MAX_BLOCKS_BEFORE_REORG = 3
 """Maximum number of blocks between a phase's completion and the reorg that removes it."""
-PROGRESS_S = 30.0
+COMPLETION_TIMEOUT_S = 30.0
 """How long to wait for a phase's completion."""
-RATED = 1
+RATED_CONCURRENCY = 1
 """Number of concurrent executions that every simulated network can handle. A burst adds twice as many."""
 
 
-async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
+async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
     """Apply a fault, wait for its duration, and remove it."""
-    world.trace.note("fault", fault)
+    world.trace.record("fault", fault)
     node = world.nodes[fault.target % len(world.nodes)]
     agent = world.agents[fault.target % len(world.agents)]
     hub, ledger = world.hub, world.ledger
@@ -43,11 +49,11 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             world.aggregators[fault.target % len(world.aggregators)].kill(fault.lasts_s)
         case FaultKind.ALL_KILLED:
             for victim in world.nodes:
-                victim.kill(min(fault.lasts_s, POWER_BACK_S))
+                victim.kill(min(fault.lasts_s, MAX_OUTAGE_S))
         case FaultKind.KILLED_IN_A_STEP:
-            node.arm(node.steps[int(fault.force * len(node.steps)) % len(node.steps)])
+            node.arm(node.crash_points[int(fault.force * len(node.crash_points)) % len(node.crash_points)])
         case FaultKind.CRASH_LOOP:
-            await _crash_again_and_again(world, fault.lasts_s)
+            await _crash_loop(world, fault.lasts_s)
         case FaultKind.BUS_DOWN:
             hub.up = False
             await asyncio.sleep(fault.lasts_s)
@@ -63,11 +69,11 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             if names:
                 hub.delete_durable(names[fault.target % len(names)])
         case FaultKind.MESSAGES_LOST:
-            hub.faults = replace(hub.faults, drop=MOST_LOST * fault.force)
+            hub.faults = replace(hub.faults, drop=MAX_DROP_RATE * fault.force)
             await asyncio.sleep(fault.lasts_s)
             hub.faults = replace(hub.faults, drop=0.0)
         case FaultKind.MESSAGES_REPEATED:
-            hub.faults = replace(hub.faults, duplicate=MOST_REPEATED * fault.force)
+            hub.faults = replace(hub.faults, duplicate=MAX_DUPLICATE_RATE * fault.force)
             await asyncio.sleep(fault.lasts_s)
             hub.faults = replace(hub.faults, duplicate=0.0)
         case FaultKind.MESSAGES_DELAYED:
@@ -75,155 +81,155 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await asyncio.sleep(fault.lasts_s)
             node.link.delay_s = (0.0, 0.0)
         case FaultKind.CANNOT_SEND:
-            node.link.sends = False
+            node.link.can_send = False
             await asyncio.sleep(fault.lasts_s)
-            node.link.sends = True
+            node.link.can_send = True
         case FaultKind.CANNOT_HEAR:
-            node.link.hears = False
+            node.link.can_receive = False
             await asyncio.sleep(fault.lasts_s)
-            node.link.hears = True
+            node.link.can_receive = True
         case FaultKind.BUS_DISK_FULL:
             hub.full = True
             await asyncio.sleep(fault.lasts_s)
             hub.full = False
         case FaultKind.JOURNAL_RESTORED:
             agent.kill(fault.lasts_s)
-            agent.disk.restore(asyncio.get_running_loop().time() - TRUSTED_S)
+            agent.disk.restore(asyncio.get_running_loop().time() - STALE_JOURNAL_AGE_S)
         case FaultKind.JOURNAL_LOST:
             agent.kill(fault.lasts_s)
             agent.disk.restore(float("-inf"))
         case FaultKind.ALL_REPLACED:
             for victim in world.nodes:
-                victim.kill(min(fault.lasts_s, POWER_BACK_S))
+                victim.kill(min(fault.lasts_s, MAX_OUTAGE_S))
                 victim.disk.restore(float("-inf"))
-            await _waver(world, POWER_BACK_S + fault.lasts_s)
+            await _make_handlers_nondeterministic(world, MAX_OUTAGE_S + fault.lasts_s)
         case FaultKind.JOURNAL_DISK_FULL:
             agent.disk.full = True
             await asyncio.sleep(fault.lasts_s)
             agent.disk.full = False
         case FaultKind.ENDPOINT_FAILS:
-            node.wire.fails = fault.force
+            node.endpoint_faults.failure_rate = fault.force
             await asyncio.sleep(fault.lasts_s)
-            node.wire.fails = 0.0
+            node.endpoint_faults.failure_rate = 0.0
         case FaultKind.ENDPOINT_STALLS:
-            node.wire.stalls = True
+            node.endpoint_faults.stalls = True
             await asyncio.sleep(fault.lasts_s)
-            node.wire.stalls = False
+            node.endpoint_faults.stalls = False
         case FaultKind.ENDPOINT_LAGS:
-            node.wire.lag = 1 + int(MOST_LAG * fault.force)
+            node.endpoint_faults.lag = 1 + int(MAX_LAG_BLOCKS * fault.force)
             await asyncio.sleep(fault.lasts_s)
-            node.wire.lag = 0
+            node.endpoint_faults.lag = 0
         case FaultKind.REORG:
             _reorg(world, fault)
         case FaultKind.PROGRESS_UNDONE:
-            await _undo_progress(world, fault)
+            await _reorg_completed_phase(world, fault)
         case FaultKind.NEW_TABLE:
             tables = ledger.newest.state.tables
             chosen = sorted(tables)[fault.target % len(tables)]
             latest = tables[chosen][-1]
             ledger.publish_table(chosen, latest.operators, latest.max_staleness_s)
-            world.looked("table")
+            world.on_chain_changed("table")
         case FaultKind.TRANSACTIONS_DROPPED:
             ledger.drop_transactions = True
             await asyncio.sleep(fault.lasts_s)
             ledger.drop_transactions = False
         case FaultKind.FEES_SPIKE:
             # Fee spikes may overlap. Multiplying and dividing restores the normal fee when the last spike ends.
-            ledger.base_fee_wei *= FEE_RISE
+            ledger.base_fee_wei *= FEE_SPIKE_FACTOR
             await asyncio.sleep(fault.lasts_s)
-            ledger.base_fee_wei //= FEE_RISE
+            ledger.base_fee_wei //= FEE_SPIKE_FACTOR
         case FaultKind.NONCE_TAKEN:
             world.take_nonce(fault.target)
         case FaultKind.CONTRACT_REFUSES:
-            world.consumers.refuse()
+            world.consumers.start_reverting()
             await asyncio.sleep(fault.lasts_s)
-            world.consumers.mend()
+            world.consumers.restore()
         case FaultKind.CONTRACT_MISSING:
-            world.consumers.vanish()
+            world.consumers.remove_code()
             await asyncio.sleep(fault.lasts_s)
-            world.consumers.mend()
+            world.consumers.restore()
         case FaultKind.SLOW_HANDLER:
-            node.handler_s = SLOWEST_S * fault.force
+            node.handler_delay_s = MAX_HANDLER_DELAY_S * fault.force
             await asyncio.sleep(fault.lasts_s)
-            node.handler_s = 0.0
+            node.handler_delay_s = 0.0
         case FaultKind.CLOCK_WRONG:
-            node.clock_ahead_s = CLOCKS_S[int(fault.force * len(CLOCKS_S)) % len(CLOCKS_S)]
+            node.clock_ahead_s = CLOCK_SKEWS_S[int(fault.force * len(CLOCK_SKEWS_S)) % len(CLOCK_SKEWS_S)]
             await asyncio.sleep(fault.lasts_s)
             node.clock_ahead_s = 0.0
         case FaultKind.HANDLER_WAVERS:
-            await _waver(world, fault.lasts_s)
+            await _make_handlers_nondeterministic(world, fault.lasts_s)
         case FaultKind.BURST:
             async with asyncio.TaskGroup() as group:
-                for _ in range(2 * RATED):
+                for _ in range(2 * RATED_CONCURRENCY):
                     group.create_task(world.execute())
         case FaultKind.FALSE_START:
             if world.services is not None:
-                world.services.start_falsely(fault.force)
+                world.services.start_for_fake_event(fault.force)
         case FaultKind.EARLY_START:
             if world.opponents is not None:
                 await world.opponents.start_early(fault.force)
         case FaultKind.STRANGERS_RESULTS:
             if world.opponents is not None:
-                world.opponents.bring_results(world.workflows[fault.target % len(world.workflows)])
+                world.opponents.deliver_out_of_order(world.workflows[fault.target % len(world.workflows)])
         case FaultKind.OWNER_CHEATS:
             if world.opponents is not None:
-                world.opponents.cheat_starters()
+                world.opponents.evade_reimbursement()
         case FaultKind.INSURED_CHEATS:
             if world.opponents is not None:
-                world.opponents.claim()
+                world.opponents.attempt_insurance_fraud()
         case FaultKind.OPERATOR_LIES | FaultKind.AGGREGATOR_LIES | FaultKind.SCHEDULES | FaultKind.WORKLOADS:
             pass  # these are active from the start
 
 
-def mend(world: SimulatedNetwork) -> None:
+def clear_faults(world: SimulatedNetwork) -> None:
     """Clear all active faults and cancel planned crashes. Killed nodes restart on their own."""
     world.hub.up, world.hub.full, world.hub.faults = True, False, Faults()
     world.ledger.drop_transactions = False
-    world.consumers.mend()
+    world.consumers.restore()
     if world.second is not None:
-        world.second.mend()
+        world.second.clear_faults()
     for node in world.nodes:
-        _mend_node(node)
+        _clear_node_faults(node)
 
 
-def _mend_node(node: SimulatedNode) -> None:
-    node.link.sends = node.link.hears = True
+def _clear_node_faults(node: SimulatedNode) -> None:
+    node.link.can_send = node.link.can_receive = True
     node.link.delay_s = (0.0, 0.0)
-    node.wire.mend()
+    node.endpoint_faults.clear()
     node.disk.full = False
-    node.handler_s = node.clock_ahead_s = 0.0
-    node.wavers = False
+    node.handler_delay_s = node.clock_ahead_s = 0.0
+    node.is_nondeterministic = False
     node.disarm()
 
 
 def _reorg(world: SimulatedNetwork, fault: InjectedFault) -> None:
-    depth = DEPTHS[int(fault.force * len(DEPTHS)) % len(DEPTHS)]
+    depth = REORG_DEPTHS[int(fault.force * len(REORG_DEPTHS)) % len(REORG_DEPTHS)]
     # Never reorg the setup blocks, which hold the operator tables and workflows.
     deepest = world.ledger.head.number - world.final_block
     if deepest < 1:
         return
     kept = fault.target % 2 == 0
     world.ledger.reorg(min(depth, deepest), keep_transactions=kept)
-    world.looked("reorg")
+    world.on_chain_changed("reorg")
 
 
-async def _undo_progress(world: SimulatedNetwork, fault: InjectedFault) -> None:
+async def _reorg_completed_phase(world: SimulatedNetwork, fault: InjectedFault) -> None:
     """Wait for a phase to complete, optionally let the nodes see it, then reorg out its block."""
     first = world.ledger.head.number + 1
     completed = None
-    for _ in range(int(PROGRESS_S / BLOCK_S)):
+    for _ in range(int(COMPLETION_TIMEOUT_S / BLOCK_S)):
         await asyncio.sleep(BLOCK_S)
         completed = _completed_since(world, first)
         if completed is not None:
             break
     if completed is None:
         return
-    await asyncio.sleep(fault.force * MOST_SEEN * BLOCK_S)
+    await asyncio.sleep(fault.force * MAX_BLOCKS_BEFORE_REORG * BLOCK_S)
     depth = world.ledger.head.number - completed + 1
     # Another reorg may have removed it already.
     if depth >= 1:
         world.ledger.reorg(depth)
-        world.looked("progress undone")
+        world.on_chain_changed("progress undone")
 
 
 def _completed_since(world: SimulatedNetwork, first: int) -> int | None:
@@ -235,7 +241,7 @@ def _completed_since(world: SimulatedNetwork, first: int) -> int | None:
     return None
 
 
-async def _crash_again_and_again(world: SimulatedNetwork, lasts_s: float) -> None:
+async def _crash_loop(world: SimulatedNetwork, lasts_s: float) -> None:
     for _ in range(1 + int(lasts_s / RESTART_S)):
         for node in world.agents:
             # A node's first journal write is only a heartbeat. Arm the crash afterwards, so that it can hit a
@@ -247,12 +253,12 @@ async def _crash_again_and_again(world: SimulatedNetwork, lasts_s: float) -> Non
         node.disarm()
 
 
-async def _waver(world: SimulatedNetwork, lasts_s: float) -> None:
+async def _make_handlers_nondeterministic(world: SimulatedNetwork, lasts_s: float) -> None:
     weights = stakes(world.plan, world.seed)
-    byzantine = sum(weights[index] for index in liars(world.plan, world.seed, weights))
+    byzantine = sum(weights[index] for index in choose_byzantine_operators(world.plan, world.seed, weights))
     for node, weight in zip(world.agents, weights, strict=True):
         # Skip operators that form a quorum with the Byzantine operators: any result they sign would be certified.
-        node.wavers = 3 * (weight + byzantine) < 2 * sum(weights)
+        node.is_nondeterministic = 3 * (weight + byzantine) < 2 * sum(weights)
     await asyncio.sleep(lasts_s)
     for node in world.agents:
-        node.wavers = False
+        node.is_nondeterministic = False

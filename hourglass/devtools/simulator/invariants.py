@@ -12,21 +12,21 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.calls import Batch, SubmitPhaseResult, SubmitTaskResult
-from hourglass.devtools.simulator.adversary.moves import Play
-from hourglass.devtools.simulator.consumers import RECEIVER, REFUSER
+from hourglass.devtools.simulator.adversary.moves import Mutation
+from hourglass.devtools.simulator.consumers import CRE_RECEIVER, REVERTING_CONSUMER
 from hourglass.devtools.simulator.crashes import Disk
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory
-from hourglass.devtools.simulator.oracle.signatures import Oracle, name_of
+from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
 from hourglass.extensions.delivery.contracts.port import Delivered
-from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.report_rules import number_of
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation
 from messages.wire import decode
 
@@ -43,22 +43,22 @@ class Counts:
     """Number of mined submissions that reverted, typically because another came first. They only waste gas."""
     ahead: int = 0
     """Number of phases completed with speculative signatures, made before the phase started on chain."""
-    in_vain: int = 0
+    speculation_discarded: int = 0
     """Number of phases that honest operators signed speculatively but that completed in a regular round."""
     delivered: int = 0
     """Number of results delivered to consumer contracts."""
-    elsewhere: int = 0
+    delivered_cross_chain: int = 0
     """Number of results delivered on the destination chain."""
     scheduled: Counter[str] = field(default_factory=Counter)
     """The outcomes of schedules' occurrences and events."""
     judged: Counter[str] = field(default_factory=Counter)
     """Number of honest signatures checked by the oracle, by kind."""
-    played: Counter[Play] = field(default_factory=Counter)
+    mutations: Counter[Mutation] = field(default_factory=Counter)
     """Counts of the adversary's message mutations."""
 
 
 @dataclass(slots=True)
-class MoneyChecker:
+class EconomicInvariantChecker:
     """Checks economic invariants: insurance and schedule solvency, and which results the CRE receiver accepts.
 
     `broken` is called with a description of each violation.
@@ -66,15 +66,15 @@ class MoneyChecker:
 
     broken: Callable[[str], None]
 
-    def look(self, mined: Mined) -> None:
+    def check_block(self, mined: MinedBlock) -> None:
         """Check the contract balances and the CRE receiver's deliveries in this block."""
-        self._check_cover(mined.state)
+        self._check_insurance(mined.state)
         self._check_receiver(mined.state)
         for address, schedule in mined.state.schedules.items():
             if schedule.balance_wei < 0:
                 self.broken(f"Schedule {address} has paid more than it had.")
 
-    def _check_cover(self, state: ContractState) -> None:
+    def _check_insurance(self, state: ContractState) -> None:
         cover = state.cover
         locked = sum(offer.free_wei + offer.covered_wei for offer in cover.offers)
         owed = sum(cover.owed_wei.values())
@@ -84,10 +84,10 @@ class MoneyChecker:
                 "wei."
             )
         for number, offer in enumerate(cover.offers):
-            if offer.covered_wei > offer.most_wei:
+            if offer.covered_wei > offer.max_wei:
                 self.broken(
                     f"Insurance offer {number} covers {offer.covered_wei} wei, above its limit of "
-                    f"{offer.most_wei}."
+                    f"{offer.max_wei}."
                 )
         for execution_id, delivery in cover.covers.items():
             execution = state.executions[execution_id]
@@ -98,7 +98,7 @@ class MoneyChecker:
 
     def _check_receiver(self, state: ContractState) -> None:
         """Check that the CRE receiver got only results of the creator's executions, in execution order."""
-        acted = state.acted.get(RECEIVER, ())
+        acted = state.processed_results.get(CRE_RECEIVER, ())
         if any(delivery.initiator != delivery.creator for delivery in acted):
             self.broken("A CRE receiver accepted the result of a third party's execution.")
         numbers = [delivery.execution_number for delivery in acted]
@@ -113,85 +113,90 @@ class InvariantChecker:
     ledger: Ledger
     honest: Mapping[Address, Disk]
     """The disks of honest operators."""
-    liars: frozenset[Address]
+    byzantine_operators: frozenset[Address]
     """Addresses of the Byzantine operators."""
-    lying_aggregators: frozenset[Address]
+    byzantine_aggregators: frozenset[Address]
     violations: list[str] = field(default_factory=list)
     counts: Counts = field(default_factory=Counts)
     schedules: ScheduleChecker = field(init=False)
-    money: MoneyChecker = field(init=False)
+    money: EconomicInvariantChecker = field(init=False)
     oracle: Oracle = field(init=False)
     _digests: dict[tuple[Address, Slot], bytes] = field(default_factory=dict)
     """Digests signed by honest operators, recorded here because their journals may be lost."""
-    signed_ahead: set[ObservationSlot] = field(default_factory=set)
+    signed_speculatively: set[ObservationSlot] = field(default_factory=set)
     """Phase attempts that honest operators signed before the chain had started them."""
-    _looked_at: dict[int, bytes] = field(default_factory=dict)
+    _checked_blocks: dict[int, bytes] = field(default_factory=dict)
     """The hashes of checked blocks, by number."""
 
     def __post_init__(self) -> None:
-        self.schedules = ScheduleChecker(self.ledger, self.broken, self.counts.scheduled)
-        self.money = MoneyChecker(self.broken)
-        self.oracle = Oracle(ChainHistory(self.ledger), self.liars, self.broken, judged=self.counts.judged)
+        self.schedules = ScheduleChecker(self.ledger, self.report_violation, self.counts.scheduled)
+        self.money = EconomicInvariantChecker(self.report_violation)
+        self.oracle = Oracle(
+            ChainHistory(self.ledger),
+            self.byzantine_operators,
+            self.report_violation,
+            judged=self.counts.judged,
+        )
 
-    def broken(self, violation: str) -> None:
+    def report_violation(self, violation: str) -> None:
         """Record an invariant violation, ignoring duplicates."""
         if violation not in self.violations:
             self.violations.append(violation)
 
     # ── Messages from honest nodes ──
 
-    def signed(self, signature: Observation | Attestation) -> None:
+    def check_signature(self, signature: Observation | Attestation) -> None:
         """Pass an honest operator's signature to the oracle."""
-        self.oracle.judge(signature, self.honest[signature.operator].restored)
+        self.oracle.check_and_record(signature, self.honest[signature.operator].restore_count)
 
-    def heard(self, data: bytes) -> None:
+    def check_message(self, data: bytes) -> None:
         """Check a message published by an honest operator."""
         self.counts.messages += 1
         message = decode(data)
         if isinstance(message, Observation | Attestation):
-            self.signed(message)
+            self.check_signature(message)
         if isinstance(message, Attestation):
-            self._heard_attestation(message)
+            self._check_attestation(message)
 
-    def _heard_attestation(self, message: Attestation) -> None:
-        if message.slot.round >= FIRST_ROUND_AHEAD:
-            self.signed_ahead.add(message.slot.observation_slot)
+    def _check_attestation(self, message: Attestation) -> None:
+        if message.slot.round >= FIRST_SPECULATIVE_ROUND:
+            self.signed_speculatively.add(message.slot.observation_slot)
         entry = self.honest[message.operator].journal.attestation(message.slot)
         if entry is None:
-            self.broken(
-                f"Honest {message.operator} released a signature for {name_of(message.slot)} before journaling "
+            self.report_violation(
+                f"Honest {message.operator} released a signature for {format_slot(message.slot)} before journaling "
                 "it."
             )
             return
         self._digests.setdefault((message.operator, message.slot), entry.digest)
         if entry.attestation != message:
             # This is equivocation even if the first message was lost, because it may still arrive.
-            self.broken(
-                f"Honest operator {message.operator} has signed another digest for {name_of(message.slot)} before."
+            self.report_violation(
+                f"Honest operator {message.operator} has signed another digest for {format_slot(message.slot)} before."
             )
 
     # ── Chain state ──
 
-    def look(self) -> None:
+    def check_new_blocks(self) -> None:
         """Check every new or replaced block."""
         self.oracle.history.update(self.oracle.clock())
         number = self.ledger.head.number
-        new: list[Mined] = []
+        new: list[MinedBlock] = []
         while number >= 0:
             mined = self.ledger.mined(number)
             assert mined is not None
-            if self._looked_at.get(number) == mined.header.hash:
+            if self._checked_blocks.get(number) == mined.header.hash:
                 break
             new.append(mined)
             number = BlockNumber(number - 1)
         for mined in reversed(new):
-            self._looked_at[mined.header.number] = mined.header.hash
+            self._checked_blocks[mined.header.number] = mined.header.hash
             self._check(mined)
 
-    def _check(self, mined: Mined) -> None:
-        self.money.look(mined)
+    def _check(self, mined: MinedBlock) -> None:
+        self.money.check_block(mined)
         for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True):
-            if transaction.sender in self.lying_aggregators:
+            if transaction.sender in self.byzantine_aggregators:
                 continue
             call = transaction.call
             if isinstance(call, SubmitPhaseResult | SubmitTaskResult):
@@ -217,26 +222,28 @@ class InvariantChecker:
         assert started is not None
         table = state.table(started.operator_set, started.reference_timestamp)
         if table is None:
-            self.broken(f"{phase_label} completed with an operator table that was never published.")
+            self.report_violation(f"{phase_label} completed with an operator table that was never published.")
             return
         machine_settings = self.ledger.home
         attempt = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started)
-        if event.round >= FIRST_ROUND_AHEAD:
+        if event.round >= FIRST_SPECULATIVE_ROUND:
             self.counts.ahead += 1
-        elif attempt in self.signed_ahead:
-            self.counts.in_vain += 1
+        elif attempt in self.signed_speculatively:
+            self.counts.speculation_discarded += 1
         slot = attempt.in_round(event.round)
         signed_hash = message_hash(slot, started.operator_set, started.inputs_hash, event.result)
         digest = table.digest(signed_hash)
         phase = workflow.definition.phases[event.phase_index]
         threshold = phase.consensus_threshold
         if not self._may_be_certified(slot, table, digest, threshold):
-            self.broken(f"{phase_label} completed with a result that too little honest stake signed.")
+            self.report_violation(
+                f"{phase_label} completed with a result that too little honest stake signed."
+            )
         others = {
             self._digests[operator, slot] for operator in self.honest if (operator, slot) in self._digests
         } - {digest}
         if any(self._may_be_certified(slot, table, other, threshold) for other in others):
-            self.broken(
+            self.report_violation(
                 f"{phase_label} completed, but a conflicting result for the same slot can also be certified."
             )
 
@@ -246,12 +253,12 @@ class InvariantChecker:
         certified = state.executions[event.execution_id].phase(event.phase_index).completed
         acted = [
             delivery.result
-            for delivery in state.acted[event.consumer]
+            for delivery in state.processed_results[event.consumer]
             if (delivery.execution_id, delivery.phase_index) == phase_key
         ]
         if certified is None or acted != [certified.result]:
             phase_label = f"phase {event.phase_index} of 0x{event.execution_id.hex()[:8]}"
-            self.broken(
+            self.report_violation(
                 f"A consumer received {len(acted)} results for {phase_label}; expected exactly the certified result, "
                 "once."
             )
@@ -259,7 +266,11 @@ class InvariantChecker:
     def _may_be_certified(self, slot: Slot, table: AnyTable, digest: bytes, threshold: BasisPoints) -> bool:
         """Return True if the honest signatures on this digest plus all Byzantine operators reach the threshold."""
         honest = [operator for operator in self.honest if self._digests.get((operator, slot)) == digest]
-        signers = [operator for operator in (*honest, *self.liars) if table.index_of(operator) is not None]
+        signers = [
+            operator
+            for operator in (*honest, *self.byzantine_operators)
+            if table.index_of(operator) is not None
+        ]
         return quorum_reached(table.weight_of(signers), table.total_weights, threshold)
 
     def undelivered(self) -> list[str]:
@@ -271,19 +282,19 @@ class InvariantChecker:
             for index, phase in execution.phases.items()
             if phase.completed is not None
             and (consumer := state.consumers.get((execution.workflow_id, index))) is not None
-            and consumer.account != REFUSER
-            and (consumer.account != RECEIVER or self._is_wanted(execution_id))
+            and consumer.account != REVERTING_CONSUMER
+            and (consumer.account != CRE_RECEIVER or self._should_reach_receiver(execution_id))
             and not any(
                 (delivery.execution_id, delivery.phase_index) == (execution_id, index)
-                for delivery in state.acted.get(consumer.account, ())
+                for delivery in state.processed_results.get(consumer.account, ())
             )
         ]
 
-    def _is_wanted(self, execution_id: ExecutionId) -> bool:
+    def _should_reach_receiver(self, execution_id: ExecutionId) -> bool:
         """Return True if the creator started this execution and it is newer than all that the CRE receiver accepted."""
         state = self.ledger.newest.state
         execution, number = state.executions[execution_id], number_of(state, execution_id)
-        acted = state.acted.get(RECEIVER, ())
+        acted = state.processed_results.get(CRE_RECEIVER, ())
         creator = state.workflows[execution.workflow_id].creator
         return execution.initiator == creator and all(
             delivery.execution_number < number for delivery in acted
@@ -296,18 +307,22 @@ class InvariantChecker:
         state = self.ledger.newest.state
         for execution_id, execution in state.executions.items():
             if execution.status is ExecutionStatus.RUNNING:
-                self.broken(f"0x{execution_id.hex()[:8]} never ended: {_phases(execution)}.")
+                self.report_violation(
+                    f"0x{execution_id.hex()[:8]} never ended: {_format_phase_statuses(execution)}."
+                )
         for result in self.undelivered():
-            self.broken(f"{result} was never delivered, though its consumer accepts it.")
+            self.report_violation(f"{result} was never delivered, though its consumer accepts it.")
         self.schedules.check_ended()
         for execution_id in must_complete:
             kept = state.executions.get(execution_id)
             if kept is None:
-                self.broken(f"0x{execution_id.hex()[:8]} is missing on the chain, though there was no fault.")
+                self.report_violation(
+                    f"0x{execution_id.hex()[:8]} is missing on the chain, though there was no fault."
+                )
             elif kept.status is not ExecutionStatus.COMPLETED:
-                self.broken(
+                self.report_violation(
                     f"0x{execution_id.hex()[:8]} is {kept.status.name} though an honest quorum was reachable for"
-                    f" twice its timeouts: {_phases(kept)}."
+                    f" twice its timeouts: {_format_phase_statuses(kept)}."
                 )
 
     def check_liveness(self, calm_since: float) -> None:
@@ -316,21 +331,25 @@ class InvariantChecker:
         history.update(self.oracle.clock())
         head = next(history.heads_since(self.oracle.clock()))
         for execution_id, execution in state.executions.items():
-            if state.spans[execution_id].started_at < calm_since or not is_authorized(state, execution):
+            if state.execution_periods[execution_id].started_at < calm_since or not is_authorized(
+                state, execution
+            ):
                 continue
             retried = any(phase.started and phase.started.attempt > 1 for phase in execution.phases.values())
             is_lost = retried or execution.status is not ExecutionStatus.COMPLETED
             if is_lost and check_cause(history, head, execution_id) is None:
-                self.broken(
+                self.report_violation(
                     f"0x{execution_id.hex()[:8]} lost an attempt though an honest quorum was reachable:"
-                    f" {_phases(execution)}."
+                    f" {_format_phase_statuses(execution)}."
                 )
         for task_hash, task in state.tasks.items():
             if task.created_at >= calm_since and task.verified is None:
-                self.broken(f"Task 0x{task_hash.hex()[:8]} expired though an honest quorum was reachable.")
+                self.report_violation(
+                    f"Task 0x{task_hash.hex()[:8]} expired though an honest quorum was reachable."
+                )
 
 
-def _phases(execution: ExecutionState) -> str:
+def _format_phase_statuses(execution: ExecutionState) -> str:
     return ", ".join(
         f"{index} {execution.phase(PhaseIndex(index)).status.name}" for index in sorted(execution.phases)
     )

@@ -34,10 +34,10 @@ from hourglass.devtools.simulator.adversary.coalition import Coalition
 from hourglass.devtools.simulator.adversary.moves import Mutator
 from hourglass.devtools.simulator.adversary.operators import ByzantineOperator
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
-from hourglass.devtools.simulator.consumers import Consumers, naming
+from hourglass.devtools.simulator.consumers import Consumers, set_consumer_call
 from hourglass.devtools.simulator.crashes import (
-    AGENT_STEPS,
-    AGGREGATOR_STEPS,
+    AGENT_CRASH_POINTS,
+    AGGREGATOR_CRASH_POINTS,
     CrashableBus,
     CrashableJournal,
     Disk,
@@ -45,31 +45,35 @@ from hourglass.devtools.simulator.crashes import (
     OutgoingMessages,
 )
 from hourglass.devtools.simulator.invariants import InvariantChecker
-from hourglass.devtools.simulator.node import CrashableChain, EndpointFaults, Live, SimulatedNode, Trace
-from hourglass.devtools.simulator.opponents import Opponents
+from hourglass.devtools.simulator.node import CrashableChain, EndpointFaults, NodeRunner, SimulatedNode, Trace
+from hourglass.devtools.simulator.opponents import EconomicAttackers
 from hourglass.devtools.simulator.plan import (
-    OPPOSING,
+    ECONOMIC_ATTACKS,
     FaultKind,
     Plan,
-    draw,
-    liars,
-    lying_aggregators,
+    choose_byzantine_aggregators,
+    choose_byzantine_operators,
+    seeded_random,
     stakes,
 )
-from hourglass.devtools.simulator.schedules import Services
-from hourglass.devtools.simulator.second_chain import LyingCaller, SecondChain, consumers_there
+from hourglass.devtools.simulator.schedules import SimulatedSchedules
+from hourglass.devtools.simulator.second_chain import (
+    ByzantineRelayer,
+    SimulatedDestinationChain,
+    destination_consumers,
+)
 from hourglass.devtools.simulator.slow_performer import SlowPerformer
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,
     ECDSA_SET,
-    covered,
-    every_work,
-    service,
-    works,
+    all_workflows,
+    insurable_workflow,
+    main_workflows,
+    scheduled_workflow,
 )
 from hourglass.devtools.simulator.workloads import Workloads
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.extension import OtherChain
+from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
@@ -80,7 +84,12 @@ from hourglass.testing.fakes.chain.report_rules import REPORTS
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
+from hourglass.testing.memory_settings import (
+    agent_settings,
+    aggregator_settings,
+    memory_chain_settings,
+    operator_table_rows,
+)
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import (
     Address,
@@ -90,13 +99,13 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
     WorkflowId,
 )
-from messages.wire import TABLES
+from messages.wire import MESSAGE_CODECS
 
 BLOCK_S = 2.0
 CHAIN_ID = ChainId(31_337)
 STATE_MACHINE = Address(b"\xaa" * 20)
 AVS = Address(b"\xbb" * 20)
-PACE = {"solicit_s": 2.0, "turn_s": 6.0, "resubmit_s": 3.0, "recall_s": 5.0}
+AGGREGATOR_TIMING = {"solicit_s": 2.0, "turn_s": 6.0, "resubmit_s": 3.0, "recall_s": 5.0}
 POLL_S = 2.0
 BACKUP_S = 15.0
 MAX_TASKS_PER_NODE = 300
@@ -130,7 +139,7 @@ class SimulatedNetwork:
     ledger: Ledger
     hub: MemoryHub
     trace: Trace
-    witness: InvariantChecker
+    checker: InvariantChecker
     workflows: tuple[WorkflowId, ...]
     coalition: Coalition
     attacker: ByzantineAggregator | None = None
@@ -139,15 +148,15 @@ class SimulatedNetwork:
     agents: list[SimulatedNode] = field(default_factory=list)
     aggregators: list[SimulatedNode] = field(default_factory=list)
     consumers: Consumers = field(init=False)
-    services: Services | None = None
+    services: SimulatedSchedules | None = None
     """The simulated schedules, or None if schedules are disabled."""
-    second: SecondChain | None = None
+    second: SimulatedDestinationChain | None = None
     """The destination chain, or None if cross-chain delivery is disabled."""
-    opponents: Opponents | None = None
+    opponents: EconomicAttackers | None = None
     """The economic attackers, or None if their fault types are disabled."""
     final_block: int = 0
     """Reorgs never replace this block or earlier ones."""
-    began: ChainTime = ChainTime(0)
+    started_at: ChainTime = ChainTime(0)
     """The time at which nodes start."""
     _executions: int = 0
 
@@ -165,17 +174,17 @@ class SimulatedNetwork:
             machine_settings, tuple(submitter.address for submitter in submitters), auto_mine=False
         )
         weights = stakes(plan, seed)
-        byzantine_indexes = liars(plan, seed, weights)
+        byzantine_indexes = choose_byzantine_operators(plan, seed, weights)
         keys = tuple(_keys(index) for index in range(plan.operators))
         for operator_set in operator_sets():
-            ledger.publish_table(operator_set, members_of(operator_set, weights, keys))
+            ledger.publish_table(operator_set, operator_table_rows(operator_set, weights, keys))
         disks = {operator_keys.account.address: Disk() for operator_keys in keys}
         honest = {
             operator_keys.account.address: disks[operator_keys.account.address]
             for i, operator_keys in enumerate(keys)
             if i not in byzantine_indexes
         }
-        byzantine_aggregator_indexes = lying_aggregators(plan, seed)
+        byzantine_aggregator_indexes = choose_byzantine_aggregators(plan, seed)
         checker = InvariantChecker(
             ledger,
             honest,
@@ -184,39 +193,43 @@ class SimulatedNetwork:
                 {RELAYER.address, *(submitters[index].address for index in byzantine_aggregator_indexes)}
             ),
         )
-        hub = MemoryHub(draw(seed, "bus"))
+        hub = MemoryHub(seeded_random(seed, "bus"))
         coalition = Coalition(
             ledger,
             {keys[index].account.address: keys[index] for index in sorted(byzantine_indexes)},
             next((submitters[index] for index in byzantine_aggregator_indexes), None),
-            Mutator(TABLES, draw(seed, "moves"), checker.counts.played),
-            draw(seed, "coalition"),
+            Mutator(MESSAGE_CODECS, seeded_random(seed, "moves"), checker.counts.mutations),
+            seeded_random(seed, "coalition"),
         )
         world = cls(plan, seed, ledger, hub, Trace(keep_trace), checker, _register(ledger), coalition)
         if plan.other_chain:
             on_bn254, _ = operator_sets()
-            ledger.remote_consumers = consumers_there(world.workflows)
-            world.second = SecondChain(ledger, on_bn254, draw(seed, "second chain"), checker)
+            ledger.remote_consumers = destination_consumers(world.workflows)
+            world.second = SimulatedDestinationChain(
+                ledger, on_bn254, seeded_random(seed, "second chain"), checker
+            )
         if FaultKind.SCHEDULES in plan.faults:
-            world.services = _opened(ledger, seed)
-            if plan.faults & OPPOSING:
-                world.opponents = _opposed(world.services, seed)
+            world.services = _set_up_schedules(ledger, seed)
+            if plan.faults & ECONOMIC_ATTACKS:
+                world.opponents = _set_up_economic_attackers(world.services, seed)
         if FaultKind.WORKLOADS in plan.faults:
             third_party = account("third party")
-            world.workloads = Workloads(ledger, draw(seed, "workloads"), ADMIN, third_party, operator_sets())
-            world.workloads.open()
+            world.workloads = Workloads(
+                ledger, seeded_random(seed, "workloads"), ADMIN, third_party, operator_sets()
+            )
+            world.workloads.set_up()
             ledger.mine()
-        world.final_block, world.began = ledger.head.number, ledger.head.timestamp
-        checker.oracle.epoch = world.began
+        world.final_block, world.started_at = ledger.head.number, ledger.head.timestamp
+        checker.oracle.epoch = world.started_at
         for index, operator_keys in enumerate(keys):
             world.agents.append(
-                world._agent(
+                world._build_agent(
                     index, operator_keys, disks[operator_keys.account.address], index in byzantine_indexes
                 )
             )
         for index, submitter in enumerate(submitters):
             world.aggregators.append(
-                world._aggregator(index, submitter, index in byzantine_aggregator_indexes)
+                world._build_aggregator(index, submitter, index in byzantine_aggregator_indexes)
             )
         return world
 
@@ -227,23 +240,23 @@ class SimulatedNetwork:
 
     # ── The chain ─────────────────────────────────────────────────────────────────────────────────────
 
-    async def mine_for_ever(self) -> None:
+    async def mine_forever(self) -> None:
         """Mine a block at a fixed interval, timestamped with the simulation's clock."""
         while True:
             await asyncio.sleep(BLOCK_S)
             self.ledger.mine(max(1, int(self.now) - self.ledger.head.timestamp))
-            self.looked("block")
+            self.on_chain_changed("block")
 
     @property
     def now(self) -> float:
         """The true Unix time of the simulation, without any node's clock skew."""
-        return self.began + asyncio.get_running_loop().time()
+        return self.started_at + asyncio.get_running_loop().time()
 
-    def looked(self, change: str) -> None:
+    def on_chain_changed(self, change: str) -> None:
         """Trace a change to the chain, run all invariant checks, and let the attacker react."""
         head = self.ledger.head
-        self.trace.note(change, head.number, head.hash)
-        self.witness.look()
+        self.trace.record(change, head.number, head.hash)
+        self.checker.check_new_blocks()
         self.check_bounds()
         if self.attacker is not None:
             self.attacker.attack()
@@ -257,11 +270,11 @@ class SimulatedNetwork:
             self.ledger.send(ExecuteWorkflow(chosen_workflow, payload), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)
-                found = self._found(payload)
+                found = self._find_execution(payload)
                 if found is not None:
                     return found
 
-    def _found(self, payload: bytes) -> ExecutionId | None:
+    def _find_execution(self, payload: bytes) -> ExecutionId | None:
         executions = self.ledger.newest.state.executions
         return next(
             (execution_id for execution_id, execution in executions.items() if execution.payload == payload),
@@ -274,7 +287,7 @@ class SimulatedNetwork:
         with suppress(ChainError):
             self.ledger.send(CallContract(aggregator_account.address, b""), aggregator_account)
 
-    async def back_up_for_ever(self) -> None:
+    async def back_up_forever(self) -> None:
         """Back up each operator's disk regularly."""
         while True:
             for node in self.agents:
@@ -285,18 +298,18 @@ class SimulatedNetwork:
         """Check that duty and task counts stay bounded, and that no honest operator is accused of equivocation."""
         for node in self.agents:
             if node.inner is not None and len(node.inner.duties) > MAX_DUTIES:
-                self.witness.broken(
+                self.checker.report_violation(
                     f"{node.name} has {len(node.inner.duties)} duties, which exceeds the limit."
                 )
         for node in self.aggregators:
             for accused, _ in [] if node.inner is None else node.inner.accusations.found:
-                if accused in self.witness.honest:
-                    self.witness.broken(
+                if accused in self.checker.honest:
+                    self.checker.report_violation(
                         f"{node.name} has slashing evidence against honest operator {accused}."
                     )
         tasks = len(asyncio.all_tasks())
         if tasks > MAX_TASKS_PER_NODE * len(self.nodes):
-            self.witness.broken(
+            self.checker.report_violation(
                 f"There are {tasks} tasks in {len(self.nodes)} nodes, which suggests an asyncio task leak."
             )
 
@@ -316,29 +329,33 @@ class SimulatedNetwork:
 
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def _agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
+    def _build_agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
         name, is_committed = f"agent {index}", _is_committed(self.seed, index)
         if is_committed:
-            self.witness.oracle.committed.add(keys.account.address)
+            self.checker.oracle.committed.add(keys.account.address)
         adversary = None
         if is_byzantine:
-            random = draw(self.seed, f"lies of {name}")
-            adversary = ByzantineOperator(index, self.coalition, random, partial(self._lied, name))
+            random = seeded_random(self.seed, f"lies of {name}")
+            adversary = ByzantineOperator(index, self.coalition, random, partial(self._trace_tactic, name))
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(
-                inner, life, self._honestly(node, judged=True) if adversary is None else adversary.says
+                inner,
+                life,
+                self._honest_outgoing_hook(node, judged=True)
+                if adversary is None
+                else adversary.tamper_with_message,
             )
             chain = self._chain(node, life)
             journal = (
                 CrashableJournal(disk, life)
                 if is_byzantine
-                else CrashableJournal(disk, life, self.witness.signed)
+                else CrashableJournal(disk, life, self.checker.check_signature)
             )
             signer = Signer(journal, keys)
             performer = SlowPerformer(
-                {compiled.definition_hash: compiled.workflow for compiled in every_work()}, node
+                {compiled.definition_hash: compiled.workflow for compiled in all_workflows()}, node
             )
             config = _agent_config(self.second is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
@@ -348,26 +365,26 @@ class SimulatedNetwork:
             await agent_node.run(config, connections, lambda up: setattr(node, "inner", up))
 
         node = self._node(name, live, disk)
-        self.witness.oracle.excuses[keys.account.address] = node.excuses
+        self.checker.oracle.fault_exposure[keys.account.address] = node.fault_exposure
         return node
 
-    def _lied(self, name: str, tactic: str) -> None:
-        self.trace.note(name, "lies", tactic)
+    def _trace_tactic(self, name: str, tactic: str) -> None:
+        self.trace.record(name, "lies", tactic)
 
-    def _aggregator(self, index: int, submitter: Account, is_byzantine: bool) -> SimulatedNode:
+    def _build_aggregator(self, index: int, submitter: Account, is_byzantine: bool) -> SimulatedNode:
         name = f"aggregator {index}"
         adversary = caller = None
         if is_byzantine:
-            random = draw(self.seed, f"lies of {name}")
+            random = seeded_random(self.seed, f"lies of {name}")
             if self.second is not None:
-                caller = LyingCaller(self.second, draw(self.seed, f"reports of {name}"))
+                caller = ByzantineRelayer(self.second, seeded_random(self.seed, f"reports of {name}"))
             adversary = self.attacker = ByzantineAggregator(
                 submitter,
                 RELAYER,
                 self.coalition,
                 self.hub,
                 random,
-                partial(self._lied, name),
+                partial(self._trace_tactic, name),
                 lambda: self.now,
                 report_request=(lambda _: None) if caller is None else caller.report_request,
             )
@@ -375,9 +392,13 @@ class SimulatedNetwork:
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(
-                inner, life, self._honestly(node, judged=False) if adversary is None else adversary.says
+                inner,
+                life,
+                self._honest_outgoing_hook(node, judged=False)
+                if adversary is None
+                else adversary.tamper_with_message,
             )
-            chain = self._chain(node, life, None if adversary is None else adversary.submits)
+            chain = self._chain(node, life, None if adversary is None else adversary.tamper_with_call)
             async with asyncio.TaskGroup() as group:
                 if adversary is not None:
                     group.create_task(adversary.attack_forever())
@@ -386,7 +407,7 @@ class SimulatedNetwork:
                 if self.second is not None:
                     send = (caller or self.second).send
                     sender = SimpleNamespace(chain=self.second, account=submitter, send=send)
-                    other_chains.append(OtherChain(self.second, cast("Any", sender)))
+                    other_chains.append(DestinationChain(self.second, cast("Any", sender)))
                 extensions = aggregator_extensions(
                     deliveries=deliveries,
                     reports=MemoryReports(chain) if other_chains else None,
@@ -394,7 +415,7 @@ class SimulatedNetwork:
                     schedules=MemorySchedules(chain) if self.services or self.workloads else None,
                 )
                 await aggregator_node.run(
-                    _aggregator_config(tuple(PACE.items())),
+                    _aggregator_config(tuple(AGGREGATOR_TIMING.items())),
                     chain,
                     bus,
                     submitter,
@@ -410,31 +431,36 @@ class SimulatedNetwork:
     ) -> CrashableChain:
         def clock() -> float:
             if node.clock_ahead_s:
-                node.excuses.wrong_clock_at = asyncio.get_running_loop().time()
+                node.fault_exposure.wrong_clock_at = asyncio.get_running_loop().time()
             return self.now + node.clock_ahead_s
 
         return CrashableChain(
-            self.ledger, wire=node.wire, life=life, own_clock=clock, excuses=node.excuses, submits=submits
+            self.ledger,
+            endpoint_faults=node.endpoint_faults,
+            process=life,
+            own_clock=clock,
+            fault_exposure=node.fault_exposure,
+            call_hook=submits,
         )
 
-    def _node(self, name: str, live: Live, disk: Disk) -> SimulatedNode:
+    def _node(self, name: str, live: NodeRunner, disk: Disk) -> SimulatedNode:
         return SimulatedNode(
             name,
             live,
-            EndpointFaults(draw(self.seed, f"wire of {name}")),
+            EndpointFaults(seeded_random(self.seed, f"wire of {name}")),
             self.trace,
-            self.witness.broken,
-            AGENT_STEPS if name.startswith("agent") else AGGREGATOR_STEPS,
+            self.checker.report_violation,
+            AGENT_CRASH_POINTS if name.startswith("agent") else AGGREGATOR_CRASH_POINTS,
             disk=disk,
         )
 
-    def _honestly(self, node: SimulatedNode, judged: bool) -> OutgoingMessages:
+    def _honest_outgoing_hook(self, node: SimulatedNode, judged: bool) -> OutgoingMessages:
         def says(subject: str, data: bytes) -> list[tuple[str, bytes]]:
-            self.trace.note(node.name, subject, data)
+            self.trace.record(node.name, subject, data)
             if judged:
-                self.witness.heard(data)
+                self.checker.check_message(data)
             if self.coalition.operators or self.attacker is not None:
-                self.coalition.overhear(data)
+                self.coalition.record_message(data)
             if self.attacker is not None and not judged:
                 self.attacker.front_run(subject, data)
             return [(subject, data)]
@@ -465,7 +491,7 @@ def _is_committed(seed: int, index: int) -> bool:
 
 def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
     machine_settings = ledger.home
-    for work in works():
+    for work in main_workflows():
         definition = work.definition
         registered = workflow_id(
             machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
@@ -473,7 +499,10 @@ def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
         calls: tuple[Call, ...] = (
             RegisterWorkflow(definition),
             StoreHashesOnly(registered, definition.hash_only_phases),
-            *(naming(registered, phase, consumer) for phase, consumer in definition.consumers.items()),
+            *(
+                set_consumer_call(registered, phase, consumer)
+                for phase, consumer in definition.consumers.items()
+            ),
         )
         for call in calls:
             ledger.send(call, ADMIN)
@@ -481,18 +510,20 @@ def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
     return tuple(ledger.newest.state.workflows)
 
 
-def _opened(ledger: Ledger, seed: int) -> Services:
+def _set_up_schedules(ledger: Ledger, seed: int) -> SimulatedSchedules:
     """Register the workflow that schedules execute, and create the schedules."""
-    services = Services(ledger, draw(seed, "services"), ADMIN, account("user"), account("stranger"))
-    ledger.send(RegisterWorkflow(service().definition), ADMIN)
-    services.open(service().definition.name)
+    services = SimulatedSchedules(
+        ledger, seeded_random(seed, "services"), ADMIN, account("user"), account("stranger")
+    )
+    ledger.send(RegisterWorkflow(scheduled_workflow().definition), ADMIN)
+    services.create_schedules(scheduled_workflow().definition.name)
     ledger.mine()
     return services
 
 
-def _opposed(services: Services, seed: int) -> Opponents:
+def _set_up_economic_attackers(services: SimulatedSchedules, seed: int) -> EconomicAttackers:
     """Register the insurable workflow, and set up the economic attackers and the insurance offer."""
-    ledger, definition = services.ledger, covered().definition
+    ledger, definition = services.ledger, insurable_workflow().definition
     ledger.send(RegisterWorkflow(definition), ADMIN)
     ledger.mine()
     machine_settings = ledger.home
@@ -500,20 +531,20 @@ def _opposed(services: Services, seed: int) -> Opponents:
         machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
     )
     accounts = map(account, ("culprit", "owner of schedules", "underwriter", "insured"))
-    opponents = Opponents(ledger, draw(seed, "opponents"), services, insurable, *accounts)
-    opponents.open()
+    opponents = EconomicAttackers(ledger, seeded_random(seed, "opponents"), services, insurable, *accounts)
+    opponents.offer_insurance()
     ledger.mine()
     return opponents
 
 
 @cache
 def _agent_config(reports: bool, is_committed: bool) -> AgentConfig:
-    chain = memory_chain(CHAIN_ID, STATE_MACHINE, POLL_S)
+    chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE, POLL_S)
     settings = agent_settings(chain | ({"reports": str(REPORTS)} if reports else {}), operator_sets())
     return settings.model_copy(update={"committed_to_judge": is_committed})
 
 
 @cache
 def _aggregator_config(pace: tuple[tuple[str, float], ...]) -> AggregatorConfig:
-    chain = memory_chain(CHAIN_ID, STATE_MACHINE, POLL_S)
+    chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE, POLL_S)
     return aggregator_settings(chain, pace=dict(pace), tasks={"avss": [str(AVS)]})

@@ -11,7 +11,7 @@ from typing import Any
 from hourglass.chain.calls import Call, SigningAccount
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.devtools.simulator.crashes import CrashPoint, Disk, NodeRun
-from hourglass.devtools.simulator.oracle.signatures import Excuses
+from hourglass.devtools.simulator.oracle.signatures import FaultExposure
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import Link
@@ -30,10 +30,10 @@ class Trace:
     lines: list[str] = field(default_factory=list)
     _hash: Any = field(default_factory=sha256)
 
-    def note(self, event: str, *details: object) -> None:
+    def record(self, event: str, *details: object) -> None:
         """Record an event, with the event loop's time."""
         at_s = asyncio.get_running_loop().time()
-        line = f"{at_s:.6f} {event} {' '.join(_shown(detail) for detail in details)}"
+        line = f"{at_s:.6f} {event} {' '.join(_format_detail(detail) for detail in details)}"
         self._hash.update(line.encode() + b"\n")
         if self.keep:
             self.lines.append(line)
@@ -44,7 +44,7 @@ class Trace:
         return str(self._hash.hexdigest())
 
 
-def _shown(detail: object) -> str:
+def _format_detail(detail: object) -> str:
     if isinstance(detail, bytes):
         return sha256(detail).hexdigest()[:16]
     return str(detail)
@@ -55,21 +55,21 @@ class EndpointFaults:
     """The active faults of a node's RPC endpoint. They persist across node restarts."""
 
     random: Random
-    fails: float = 0.0
+    failure_rate: float = 0.0
     """The share of failing requests, from 0 to 1."""
     stalls: bool = False
     lag: int = 0
     """Number of blocks by which the endpoint lags behind the head."""
 
-    def mend(self) -> None:
+    def clear(self) -> None:
         """Remove all faults."""
-        self.fails, self.stalls, self.lag = 0.0, False, 0
+        self.failure_rate, self.stalls, self.lag = 0.0, False, 0
 
 
 RESTART_S = 1.0
 """Delay before a crashed node is restarted, unless the fault specifies a longer downtime."""
 
-Live = Callable[["SimulatedNode", NodeRun], Coroutine[Any, Any, None]]
+NodeRunner = Callable[["SimulatedNode", NodeRun], Coroutine[Any, Any, None]]
 
 
 @dataclass(slots=True, eq=False)
@@ -77,27 +77,27 @@ class SimulatedNode:
     """A node that is restarted after each crash. `run_node` builds and runs the production node for one lifetime."""
 
     name: str
-    live: Live
-    wire: EndpointFaults
+    run_node: NodeRunner
+    endpoint_faults: EndpointFaults
     trace: Trace
-    failed: Callable[[str], None]
+    on_unexpected_exit: Callable[[str], None]
     """Callback invoked with a description if the node exits unexpectedly."""
-    steps: tuple[CrashPoint, ...]
+    crash_points: tuple[CrashPoint, ...]
     """The crash points at which this node can be killed."""
     link: Link = field(default_factory=Link)
     disk: Disk = field(default_factory=Disk)
-    handler_s: float = 0.0
+    handler_delay_s: float = 0.0
     """Delay injected into each handler call, in seconds."""
-    wavers: bool = False
+    is_nondeterministic: bool = False
     """True if the node's handlers return a different result on each call."""
     clock_ahead_s: float = 0.0
     """The node's clock skew in seconds. Negative values mean that the clock is behind."""
-    excuses: Excuses = field(default_factory=Excuses)
+    fault_exposure: FaultExposure = field(default_factory=FaultExposure)
     """The injected faults that have affected this node, which the oracle takes into account."""
     inner: Any = None
     """The production node object, set once it is ready. After a crash, it refers to the previous run until then."""
-    deaths: int = 0
-    _life: NodeRun | None = None
+    crash_count: int = 0
+    _process: NodeRun | None = None
     _task: asyncio.Task[None] | None = None
     _down_until: float = 0.0
     _stopped: bool = False
@@ -105,77 +105,77 @@ class SimulatedNode:
     @property
     def alive(self) -> bool:
         """True if the node's process is running."""
-        return self._life is not None and self._life.alive
+        return self._process is not None and self._process.alive
 
     def start(self) -> None:
         """Start the node, unless it is already running or has been stopped permanently."""
         if self.alive or self._stopped:
             return
         loop = asyncio.get_running_loop()
-        if self.disk.restored:
+        if self.disk.restore_count:
             # docs/guarantees.md assumes that a node which starts without its journal has an up-to-date endpoint.
-            self.wire.lag = 0
-        self.trace.note("started", self.name)
-        life = NodeRun(self._died)
-        self._life = life
-        self._task = loop.create_task(self.live(self, life))
-        self._task.add_done_callback(lambda task: self._ended(task, life))
+            self.endpoint_faults.lag = 0
+        self.trace.record("started", self.name)
+        life = NodeRun(self._on_crash)
+        self._process = life
+        self._task = loop.create_task(self.run_node(self, life))
+        self._task.add_done_callback(lambda task: self._on_task_done(task, life))
 
     def kill(self, down_s: float) -> None:
         """Kill the node as SIGKILL would, and restart it after `down_s` seconds."""
-        if self.alive and self._life is not None:
+        if self.alive and self._process is not None:
             self._down_until = asyncio.get_running_loop().time() + down_s
-            self._life.end()
+            self._process.kill()
 
     def arm(self, step: CrashPoint, spared: int = 0) -> None:
         """Kill the node when it reaches this crash point, after letting it pass `spared` times."""
-        if self._life is not None:
-            self._life.armed = step
-            self._life.spared = self._life.passed[step] + spared
+        if self._process is not None:
+            self._process.armed = step
+            self._process.passes_before_crash = self._process.passed[step] + spared
 
     @property
     def passed(self) -> Counter[CrashPoint]:
         """Number of times the current process has reached each crash point."""
-        return Counter() if self._life is None else self._life.passed
+        return Counter() if self._process is None else self._process.passed
 
     def disarm(self) -> None:
         """Cancel a planned crash."""
-        if self._life is not None:
-            self._life.armed = None
+        if self._process is not None:
+            self._process.armed = None
 
     async def stop(self) -> None:
         """Stop the node permanently at the end of the simulation."""
         self._stopped = True
         task = self._task
-        if self._life is not None:
-            self._life.alive = False
+        if self._process is not None:
+            self._process.alive = False
         if task is not None:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    def _died(self) -> None:
+    def _on_crash(self) -> None:
         loop = asyncio.get_running_loop()
-        self.deaths += 1
-        self.trace.note("died", self.name)
+        self.crash_count += 1
+        self.trace.record("died", self.name)
         if self._task is not None:
             self._task.cancel()
         loop.call_later(max(RESTART_S, self._down_until - loop.time()), self.start)
 
-    def _ended(self, task: asyncio.Task[None], life: NodeRun) -> None:
+    def _on_task_done(self, task: asyncio.Task[None], life: NodeRun) -> None:
         if task.cancelled() or not life.alive or self._stopped:
             # Errors of a dying process don't matter, but asyncio reports unretrieved ones.
             if not task.cancelled():
                 task.exception()
             return
         error = task.exception()
-        self.failed(f"{self.name} exited unexpectedly: {error!r}")
+        self.on_unexpected_exit(f"{self.name} exited unexpectedly: {error!r}")
         life.alive = False
         asyncio.get_running_loop().call_later(RESTART_S, self.start)
 
 
 REQUEST_TIMEOUT_S = 10.0
 LATENCY_S = 0.05
-SLOW = 0.25
+SLOW_REQUEST_RATE = 0.25
 """Fraction of RPC requests that are delayed. The rest return immediately, to keep the simulation fast."""
 
 
@@ -183,39 +183,39 @@ SLOW = 0.25
 class CrashableChain(MemoryChain):
     """A `MemoryChain` for one run of a node that can crash, with a faulty endpoint."""
 
-    wire: EndpointFaults
-    life: NodeRun
+    endpoint_faults: EndpointFaults
+    process: NodeRun
     own_clock: Callable[[], float]
-    excuses: Excuses
-    submits: Callable[[Call], Call] | None = None
+    fault_exposure: FaultExposure
+    call_hook: Callable[[Call], Call] | None = None
     """A Byzantine node's hook that replaces each outgoing transaction."""
 
     def __post_init__(self) -> None:
-        self.before = self.ask
+        self.before = self.before_request
 
     def clock(self) -> float:
         """Return the node's own clock, including any injected skew."""
         return self.own_clock()
 
-    async def ask(self, method: str) -> None:
+    async def before_request(self, method: str) -> None:
         """Apply crash points and endpoint faults before each RPC request."""
-        wire = self.wire
+        wire = self.endpoint_faults
         self.lag = wire.lag
-        await self.life.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
+        await self.process.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
         if wire.lag or wire.stalls:
-            self.excuses.slow_at = asyncio.get_running_loop().time()
+            self.fault_exposure.slow_at = asyncio.get_running_loop().time()
         if wire.stalls:
             await asyncio.sleep(REQUEST_TIMEOUT_S)
             raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC request timed out.")
-        if wire.random.random() < SLOW:
+        if wire.random.random() < SLOW_REQUEST_RATE:
             await asyncio.sleep(wire.random.uniform(0.0, LATENCY_S))
-        if wire.random.random() < wire.fails:
+        if wire.random.random() < wire.failure_rate:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC endpoint returned an error.")
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Send a transaction. The node may crash before it learns that the transaction was accepted."""
         # Slotted dataclasses have no zero-argument super().
-        actual_call = call if self.submits is None else self.submits(call)
+        actual_call = call if self.call_hook is None else self.call_hook(call)
         tx_hash = await MemoryChain.send(self, actual_call, plan, account)
-        await self.life.reach(CrashPoint.AFTER_SEND)
+        await self.process.reach(CrashPoint.AFTER_SEND)
         return tx_hash

@@ -8,16 +8,20 @@ from random import Random
 from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.devtools.simulator.consumers import RECEIVER
-from hourglass.devtools.simulator.schedules import EMITTER, ETHER, GWEI, MOVED, Services
-from hourglass.devtools.simulator.workflows import service
+from hourglass.devtools.simulator.consumers import CRE_RECEIVER
+from hourglass.devtools.simulator.schedules import EMITTER, ETHER, GWEI, MOVED_TOPIC, SimulatedSchedules
+from hourglass.devtools.simulator.workflows import scheduled_workflow
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import creation, creation_for_events, start
+from hourglass.extensions.schedules.contracts.calls import (
+    build_create_call,
+    build_create_for_events_call,
+    encode_start,
+)
 from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
 from hourglass.testing.fakes.chain.cover_state import COVER, account_of
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WorkflowId
 from hourglass.workflow.schedules import schedule
@@ -25,72 +29,73 @@ from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 INSURED_PAYLOAD = b"as agreed"
-MOST_COVERED_WEI = ETHER
+MAX_INSURED_WEI = ETHER
 PREMIUM_BPS = 200
-LONGEST_EARLY_S = 100.0
+MAX_EARLY_START_S = 100.0
 """Maximum delay between an early start and its event. It exceeds the phase timeout, so the execution may fail first."""
-EVERYTHING = 2**256 - 1
+MAX_UINT256 = 2**256 - 1
 
 
 @dataclass(slots=True)
-class Opponents:
+class EconomicAttackers:
     """Economic attacks, each with its own account. `services` holds the schedules under attack."""
 
     ledger: Ledger
     random: Random
-    services: Services
-    covered: WorkflowId
+    services: SimulatedSchedules
+    insurable_workflow: WorkflowId
     """The workflow whose executions can be insured."""
-    culprit: Account
+    event_sender: Account
     owner: Account
     underwriter: Account
     insured: Account
 
-    def open(self) -> None:
+    def offer_insurance(self) -> None:
         """Create the underwriter's insurance offer in the next block."""
-        terms = self.covered, keccak(INSURED_PAYLOAD), MOST_COVERED_WEI, PREMIUM_BPS
-        self._cover(self.underwriter, "offerFor", *terms, value_wei=10 * MOST_COVERED_WEI)
+        terms = self.insurable_workflow, keccak(INSURED_PAYLOAD), MAX_INSURED_WEI, PREMIUM_BPS
+        self._call_insurance(self.underwriter, "offerFor", *terms, value_wei=10 * MAX_INSURED_WEI)
 
     # ── Third party ──
 
     async def start_early(self, force: float) -> None:
         """Start an execution for an event before emitting the event, possibly after the execution has failed."""
-        word = self.services.word()
+        word = self.services.unique_word()
         try:
             # The nonce gap keeps this transaction in the mempool until the gap is filled below.
-            tx_hash = self.ledger.send(CallContract(EMITTER, word), self.culprit, ahead=1)
+            tx_hash = self.ledger.send(CallContract(EMITTER, word), self.event_sender, ahead=1)
         except ChainError:
             return
-        event = StartingEvent(EMITTER, tx_hash, 0, (MOVED,), word)
+        event = StartingEvent(EMITTER, tx_hash, 0, (MOVED_TOPIC,), word)
         for address, schedule_state in self.ledger.newest.state.schedules.items():
-            if isinstance(schedule_state.kind, Events) and schedule_state.kind.emitter == EMITTER:
+            if isinstance(schedule_state.kind, EventScheduleState) and schedule_state.kind.emitter == EMITTER:
                 self._send(
-                    self.services.stranger, CallContract(address, start(Occurrence(address, 0, event)))
+                    self.services.third_party,
+                    CallContract(address, encode_start(Occurrence(address, 0, event))),
                 )
-        await asyncio.sleep(LONGEST_EARLY_S * force)
-        self._send(self.culprit, CallContract(self.culprit.address, b""))
+        await asyncio.sleep(MAX_EARLY_START_S * force)
+        self._send(self.event_sender, CallContract(self.event_sender.address, b""))
 
-    def bring_results(self, workflow: WorkflowId) -> None:
+    def deliver_out_of_order(self, workflow: WorkflowId) -> None:
         """Start a third-party execution, and try to deliver certified results in reverse order."""
         self._send(
-            self.services.stranger,
+            self.services.third_party,
             ExecuteWorkflow(workflow, b"a stranger's %d" % self.random.getrandbits(32)),
         )
         state = self.ledger.newest.state
         for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
             for index, phase in execution.phases.items():
                 consumer = state.consumers.get((execution.workflow_id, index))
-                if phase.completed is None or consumer is None or consumer.account != RECEIVER:
+                if phase.completed is None or consumer is None or consumer.account != CRE_RECEIVER:
                     continue
                 arguments = execution_id, index, number, phase.completed.result
                 data = load_contract("Deliveries").call("deliver", *arguments)
-                self._send(self.services.stranger, CallContract(DELIVERIES, data))
+                self._send(self.services.third_party, CallContract(DELIVERIES, data))
 
     # ── Schedule owner ──
 
-    def cheat_starters(self) -> None:
+    def evade_reimbursement(self) -> None:
         """Create schedules, then drain, pause or limit them so that aggregators might not be reimbursed for starts."""
-        creator, workflow = self.services.owner.address, service().definition.name
+        creator, workflow = self.services.owner.address, scheduled_workflow().definition.name
         schedules = self.ledger.newest.state.schedules
         own_schedules = [
             address
@@ -101,14 +106,18 @@ class Opponents:
         if not own_schedules:
             now, wanted = self.ledger.head.timestamp, schedule("10s", payload=b"cheated", overlap="start")
             wanted = replace(wanted, ends_at=self.services.ends_at)
-            self._send(self.owner, creation(SCHEDULES, creator, workflow, wanted, limits, now, ETHER))
-            event = ChainEvent(EMITTER, (MOVED,))
-            self._send(self.owner, creation_for_events(SCHEDULES, creator, workflow, event, limits, ETHER))
+            self._send(
+                self.owner, build_create_call(SCHEDULES, creator, workflow, wanted, limits, now, ETHER)
+            )
+            event = ChainEvent(EMITTER, (MOVED_TOPIC,))
+            self._send(
+                self.owner, build_create_for_events_call(SCHEDULES, creator, workflow, event, limits, ETHER)
+            )
             return
         target, zero_limits = self.random.choice(own_schedules), Limits(0, 0, 0)
         function, *arguments = self.random.choice(
             (
-                ("withdraw", EVERYTHING),
+                ("withdraw", MAX_UINT256),
                 ("setPaused", not schedules[target].is_paused),
                 ("setLimits", self.random.choice((limits, zero_limits)).as_tuple()),
             )
@@ -120,27 +129,29 @@ class Opponents:
 
     # ── Insurance buyer ──
 
-    def claim(self) -> None:
+    def attempt_insurance_fraud(self) -> None:
         """Buy insurance and try every action that might trigger a payout."""
         payload = self.random.choice((INSURED_PAYLOAD, INSURED_PAYLOAD, b"no handler takes this"))
-        wanted = 0, self.random.randint(1, MOST_COVERED_WEI), payload
-        self._cover(self.insured, "start", *wanted, value_wei=MOST_COVERED_WEI * PREMIUM_BPS // 10_000)
+        wanted = 0, self.random.randint(1, MAX_INSURED_WEI), payload
+        self._call_insurance(
+            self.insured, "start", *wanted, value_wei=MAX_INSURED_WEI * PREMIUM_BPS // 10_000
+        )
         state = self.ledger.newest.state
         for execution_id in state.cover.covers:
-            self._cover(self.insured, "settle", execution_id)
+            self._call_insurance(self.insured, "settle", execution_id)
             if (
                 state.executions[execution_id].status is ExecutionStatus.RUNNING
                 and self.random.random() < 0.2
             ):
                 data = load_contract("CoverAccount").call("cancel", execution_id)
                 self._send(self.insured, CallContract(account_of(self.insured.address), data))
-        self._cover(self.insured, "withdraw")
-        self._cover(self.underwriter, "reduce", 0, MOST_COVERED_WEI)
-        self._cover(self.underwriter, "renew", 0)
+        self._call_insurance(self.insured, "withdraw")
+        self._call_insurance(self.underwriter, "reduce", 0, MAX_INSURED_WEI)
+        self._call_insurance(self.underwriter, "renew", 0)
 
     # ── Helpers ──
 
-    def _cover(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
+    def _call_insurance(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
         data = load_contract("ExecutionCover").call(function, *arguments)
         self._send(sender, CallContract(COVER, data, value_wei))
 

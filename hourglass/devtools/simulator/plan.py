@@ -56,13 +56,13 @@ class FaultKind(Enum):
     INSURED_CHEATS = "an insurance buyer tries to force a payout"
 
 
-STANDING = frozenset(
+PERMANENT_FAULTS = frozenset(
     {FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.SCHEDULES, FaultKind.WORKLOADS}
 )
 """Fault types that are active for the whole simulation."""
-FORGETFUL = frozenset({FaultKind.JOURNAL_RESTORED, FaultKind.JOURNAL_LOST, FaultKind.ALL_REPLACED})
-REWRITING = frozenset({FaultKind.REORG, FaultKind.PROGRESS_UNDONE})
-OPPOSING = frozenset(
+JOURNAL_LOSS_FAULTS = frozenset({FaultKind.JOURNAL_RESTORED, FaultKind.JOURNAL_LOST, FaultKind.ALL_REPLACED})
+REORG_FAULTS = frozenset({FaultKind.REORG, FaultKind.PROGRESS_UNDONE})
+ECONOMIC_ATTACKS = frozenset(
     {
         FaultKind.EARLY_START,
         FaultKind.STRANGERS_RESULTS,
@@ -71,7 +71,7 @@ OPPOSING = frozenset(
     }
 )
 """Economic attacks. They run only if schedules are enabled."""
-PASSING = frozenset(
+TRANSIENT_FAULTS = frozenset(
     {
         FaultKind.AGENT_KILLED,
         FaultKind.AGGREGATOR_KILLED,
@@ -87,7 +87,7 @@ PASSING = frozenset(
         FaultKind.PROGRESS_UNDONE,
         FaultKind.FALSE_START,
         FaultKind.NEW_TABLE,
-        *(OPPOSING - {FaultKind.EARLY_START}),
+        *(ECONOMIC_ATTACKS - {FaultKind.EARLY_START}),
     }
 )
 """Fault types that must not prevent a phase from completing, provided that they are brief."""
@@ -96,13 +96,13 @@ NONE: frozenset[FaultKind] = frozenset()
 
 WEIGHTS = (1, 10, 25, 40, 100)
 FAULT_EVERY_S = 4.0
-LONGEST_S = 40.0
-DEPTHS = (1, 1, 2, 2, 8, 64)
+MAX_FAULT_DURATION_S = 40.0
+REORG_DEPTHS = (1, 1, 2, 2, 8, 64)
 """Depths of reorgs, in blocks."""
-SHALLOW = 0.6
+SHALLOW_REORG_FORCE = 0.6
 """A reorg whose `force` is below this value replaces at most two blocks."""
-MOMENT_S = 1.0
-BETWEEN_PINPRICKS_S = (4.0, 20.0)
+BRIEF_FAULT_DURATION_S = 1.0
+BRIEF_FAULT_INTERVAL_S = (4.0, 20.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,25 +144,25 @@ class InjectedFault:
         )
 
 
-def draw(seed: int, name: str) -> Random:
+def seeded_random(seed: int, name: str) -> Random:
     """Return an independent random generator for one purpose, so that its draws do not affect other generators."""
     return Random(int.from_bytes(sha256(f"{seed}/{name}".encode()).digest()[:8], "big"))
 
 
 def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...]:
     """Return the seed's faults in time order. Each uses its own generator, so omitting one does not change the rest."""
-    kinds = sorted(plan.faults - STANDING - _left_out(plan, seed), key=lambda kind: kind.name)
+    kinds = sorted(plan.faults - PERMANENT_FAULTS - _excluded_faults(plan, seed), key=lambda kind: kind.name)
     if not kinds:
         return ()
     count = max(1, round(length_s / plan.fault_every_s))
     drawn = []
     for number in range(count):
-        random = draw(seed, f"fault {number}")
+        random = seeded_random(seed, f"fault {number}")
         drawn.append(
             (
                 random.uniform(0.0, length_s),
                 random.choice(kinds),
-                random.uniform(0.5, LONGEST_S) * random.random(),
+                random.uniform(0.5, MAX_FAULT_DURATION_S) * random.random(),
                 random.randrange(1_000),
                 random.random(),
             )
@@ -173,44 +173,46 @@ def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...
     )
 
 
-def pinpricks(plan: Plan, seed: int) -> Iterator[InjectedFault]:
+def brief_faults(plan: Plan, seed: int) -> Iterator[InjectedFault]:
     """Yield an endless series of brief faults for the period after the main faults. `at_s` is the delay before each."""
-    kinds = sorted((plan.faults & PASSING) - _left_out(plan, seed), key=lambda kind: kind.name)
+    kinds = sorted(
+        (plan.faults & TRANSIENT_FAULTS) - _excluded_faults(plan, seed), key=lambda kind: kind.name
+    )
     for number in count() if kinds else ():
-        random = draw(seed, f"pinprick {number}")
+        random = seeded_random(seed, f"pinprick {number}")
         yield InjectedFault(
             number,
-            random.uniform(*BETWEEN_PINPRICKS_S),
+            random.uniform(*BRIEF_FAULT_INTERVAL_S),
             random.choice(kinds),
-            MOMENT_S,
+            BRIEF_FAULT_DURATION_S,
             random.randrange(1_000),
-            SHALLOW * random.random(),
+            SHALLOW_REORG_FORCE * random.random(),
         )
 
 
-def _left_out(plan: Plan, seed: int) -> frozenset[FaultKind]:
+def _excluded_faults(plan: Plan, seed: int) -> frozenset[FaultKind]:
     """Return the fault types that this seed excludes.
 
     Losing a journaled signature is safe only if the signed attempt is final: a reorg may restart the same attempt with
     different inputs. Where reorgs occur, `chain.confirmations` must cover their depth. Each seed therefore injects
     either reorgs or journal loss, never both.
     """
-    if not (plan.faults & REWRITING and plan.faults & FORGETFUL):
+    if not (plan.faults & REORG_FAULTS and plan.faults & JOURNAL_LOSS_FAULTS):
         return frozenset()
-    return FORGETFUL if draw(seed, "finality").random() < 0.5 else REWRITING
+    return JOURNAL_LOSS_FAULTS if seeded_random(seed, "finality").random() < 0.5 else REORG_FAULTS
 
 
 def stakes(plan: Plan, seed: int) -> tuple[int, ...]:
     """Return each operator's stake weight."""
-    random = draw(seed, "stakes")
+    random = seeded_random(seed, "stakes")
     return tuple(random.choice(WEIGHTS) for _ in range(plan.operators))
 
 
-def liars(plan: Plan, seed: int, weights: Collection[int]) -> frozenset[int]:
+def choose_byzantine_operators(plan: Plan, seed: int, weights: Collection[int]) -> frozenset[int]:
     """Choose the Byzantine operators' indexes. They hold under a third of the stake, so an honest quorum remains."""
     if FaultKind.OPERATOR_LIES not in plan.faults:
         return frozenset()
-    random, total = draw(seed, "liars"), sum(weights)
+    random, total = seeded_random(seed, "liars"), sum(weights)
     order = list(enumerate(weights))
     random.shuffle(order)
     chosen: set[int] = set()
@@ -222,9 +224,9 @@ def liars(plan: Plan, seed: int, weights: Collection[int]) -> frozenset[int]:
     return frozenset(chosen)
 
 
-def lying_aggregators(plan: Plan, seed: int) -> frozenset[int]:
+def choose_byzantine_aggregators(plan: Plan, seed: int) -> frozenset[int]:
     """Choose the index of at most one Byzantine aggregator, and only if an honest aggregator remains."""
     if FaultKind.AGGREGATOR_LIES not in plan.faults or plan.aggregators < 2:
         return frozenset()
-    random = draw(seed, "lying aggregators")
+    random = seeded_random(seed, "lying aggregators")
     return frozenset({random.randrange(plan.aggregators)}) if random.random() < 0.75 else frozenset()

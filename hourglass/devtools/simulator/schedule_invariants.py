@@ -6,19 +6,23 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.codec import load_contract
-from hourglass.devtools.simulator.oracle.causes import TrueEvent, events_in, is_authorized
-from hourglass.extensions.schedules.contracts.restarts import MOST_STARTS
-from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.devtools.simulator.oracle.causes import TriggerEvent, events_in, is_authorized
+from hourglass.extensions.schedules.contracts.restarts import MAX_PAID_STARTS
+from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S
-from hourglass.testing.fakes.chain.schedule_state import Events, KeptSchedule, Times
+from hourglass.testing.fakes.chain.schedule_state import (
+    EventScheduleState,
+    StoredSchedule,
+    TimedScheduleState,
+)
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import Overlap
-from hourglass.workflow.starting_event import StartingEvent, event_in
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 
-AT_TIMES = "executions started by schedules at certain times"
-FOR_EVENTS = "executions started by schedules for events"
-FOR_FALSE_EVENTS = "executions started for fake or reorged events, which operators may ignore"
+TIMED_STARTS_LABEL = "executions started by schedules at certain times"
+EVENT_STARTS_LABEL = "executions started by schedules for events"
+FALSE_EVENT_STARTS_LABEL = "executions started for fake or reorged events, which operators may ignore"
 SKIPPED = "occurrences skipped because the previous execution was still running"
 MISSED = "occurrences missed by their schedule's rules"
 
@@ -32,59 +36,61 @@ class ScheduleChecker:
     """Callback invoked with a description of each invariant violation."""
     counts: Counter[str]
     """The outcomes of occurrences and events."""
-    _events: dict[bytes, list[TrueEvent]] = field(default_factory=dict)
+    _events: dict[bytes, list[TriggerEvent]] = field(default_factory=dict)
     """Cache of each block's trigger events, by block hash."""
 
     # ── Final checks ──
 
-    def unserved(self) -> list[str]:
+    def pending_starts(self) -> list[str]:
         """Describe the occurrences and events that are due and affordable but still need an execution."""
         now, found = self.ledger.head.timestamp, []
-        for address, schedule in self._honest():
-            if isinstance(schedule.kind, Times):
+        for address, schedule in self._creator_schedules():
+            if isinstance(schedule.kind, TimedScheduleState):
                 due = schedule.kind.due(schedule.limits.runs, now).at
-                if due is not None and not _is_poor(schedule):
+                if due is not None and not _is_budget_limited(schedule):
                     found.append(f"the occurrence at {due} of schedule {address}")
             else:
                 started = self._started_by(address)
                 found += [
-                    f"the event {_named(event)}"
+                    f"the event {_format_event(event)}"
                     for block, event in self._events_for(schedule)
-                    if not self._is_acted_on(started.get(event, []), block)
+                    if not self._is_event_handled(started.get(event, []), block)
                 ]
         return found
 
     def check_ended(self) -> None:
         """Check that every occurrence and event has one outcome, and was paid within the limits."""
-        for description in self.unserved():
+        for description in self.pending_starts():
             self.broken(f"A schedule never started an execution for {description}.")
-        for address, schedule in self._honest():
-            if isinstance(schedule.kind, Times):
+        for address, schedule in self._creator_schedules():
+            if isinstance(schedule.kind, TimedScheduleState):
                 self._check_occurrences(address, schedule, schedule.kind)
             else:
                 self._check_events(address, schedule)
-            self._check_money(address)
+            self._check_daily_limit(address)
 
-    def _check_events(self, address: Address, schedule: KeptSchedule) -> None:
+    def _check_events(self, address: Address, schedule: StoredSchedule) -> None:
         started = self._started_by(address)
         for event, executions in started.items():
-            lasting = [execution for execution in executions if not _may_be_followed(execution)]
+            lasting = [execution for execution in executions if not _is_retryable(execution)]
             if len(lasting) > 1:
-                self.broken(f"{len(lasting)} executions were started for the event {_named(event)}.")
+                self.broken(f"{len(lasting)} executions were started for the event {_format_event(event)}.")
         paid_for = {schedule.owner, *self.ledger.newest.state.aggregators}
-        for _, name, fields in self._told_by(address):
+        for _, name, fields in self._events_emitted_by(address):
             if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
                 self.broken(f"Schedule {address} reimbursed a start by {fields['starter']}, a third party.")
         real = sum(event in started for _, event in self._events_for(schedule))
-        self.counts[FOR_EVENTS] += real
-        self.counts[FOR_FALSE_EVENTS] += len(started) - real
+        self.counts[EVENT_STARTS_LABEL] += real
+        self.counts[FALSE_EVENT_STARTS_LABEL] += len(started) - real
 
-    def _check_occurrences(self, address: Address, schedule: KeptSchedule, times: Times) -> None:
+    def _check_occurrences(
+        self, address: Address, schedule: StoredSchedule, times: TimedScheduleState
+    ) -> None:
         """Check that each occurrence was started, skipped or missed exactly once, in order, and as configured."""
         terms = times.schedule
         left = list(range(terms.first_at, terms.ends_at, terms.interval_s))
         before: ExecutionId | None = None
-        for mined, name, fields in self._told_by(address):
+        for mined, name, fields in self._events_emitted_by(address):
             now = mined.header.timestamp
             if name == "Missed":
                 late = [at for at in left if at < fields["before"]]
@@ -104,19 +110,21 @@ class ScheduleChecker:
             at = fields["occurrence"]
             if not left or left.pop(0) != at or at > now:
                 self.broken(f"Schedule {address} {name.lower()} occurrence {at} at {now}, out of order.")
-            self.counts[SKIPPED if name == "Skipped" else AT_TIMES] += 1
+            self.counts[SKIPPED if name == "Skipped" else TIMED_STARTS_LABEL] += 1
             if name == "Skipped":
                 # The execution may have begun or ended in the same block.
                 around = self.ledger.mined(mined.header.number - 1), mined
-                if terms.overlap is not Overlap.SKIP or not any(_runs(block, before) for block in around):
+                if terms.overlap is not Overlap.SKIP or not any(
+                    _is_running(block, before) for block in around
+                ):
                     self.broken(f"{address} skipped {at}, though no execution was running.")
             else:
-                if terms.overlap is not Overlap.START and _runs(mined, before):
+                if terms.overlap is not Overlap.START and _is_running(mined, before):
                     self.broken(f"{address} started {at} while the previous execution still ran.")
                 before = ExecutionId(fields["executionId"])
         self.counts[MISSED] += len(left)
 
-    def _check_money(self, address: Address) -> None:
+    def _check_daily_limit(self, address: Address) -> None:
         """Check that the schedule's spending never exceeded its daily limit."""
         spent: Counter[int] = Counter()
         for number in range(1, self.ledger.head.number + 1):
@@ -132,13 +140,13 @@ class ScheduleChecker:
 
     # ── Helpers ──
 
-    def _blocks(self) -> Iterator[Mined]:
+    def _blocks(self) -> Iterator[MinedBlock]:
         for number in range(self.ledger.head.number + 1):
             mined = self.ledger.mined(number)
             assert mined is not None
             yield mined
 
-    def _honest(self) -> Iterator[tuple[Address, KeptSchedule]]:
+    def _creator_schedules(self) -> Iterator[tuple[Address, StoredSchedule]]:
         """Yield the schedules owned by their workflow's creator. Third-party schedules carry no guarantees."""
         schedules = self.ledger.newest.state.schedules
         return (
@@ -151,25 +159,25 @@ class ScheduleChecker:
         """The schedule's executions, by event."""
         started: dict[StartingEvent | None, list[ExecutionState]] = {}
         for execution in self._executions_of(schedule):
-            started.setdefault(event_in(execution.payload), []).append(execution)
+            started.setdefault(decode_event_payload(execution.payload), []).append(execution)
         return started
 
-    def _is_acted_on(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
+    def _is_event_handled(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
         """Return True if an execution started since the event's block runs or has a result, or if no retries remain."""
         before = self.ledger.mined(event_block - 1)
         assert before is not None
         timely = [
             execution for execution in executions if execution.execution_id not in before.state.executions
         ]
-        return len(timely) >= MOST_STARTS or not all(map(_may_be_followed, timely))
+        return len(timely) >= MAX_PAID_STARTS or not all(map(_is_retryable, timely))
 
     def _executions_of(self, schedule: Address) -> list[ExecutionState]:
         executions = self.ledger.newest.state.executions.values()
         return [execution for execution in executions if execution.initiator == schedule]
 
-    def _events_for(self, schedule: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
+    def _events_for(self, schedule: StoredSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
         """The matching events on the chain, each with its block."""
-        assert isinstance(schedule.kind, Events)
+        assert isinstance(schedule.kind, EventScheduleState)
         since = schedule.kind.since
         blocks = (mined for mined in self._blocks() if mined.header.number >= since)
         return [
@@ -179,12 +187,12 @@ class ScheduleChecker:
             if _is_due(event, schedule.kind, mined)
         ]
 
-    def _events_in(self, mined: Mined) -> list[TrueEvent]:
+    def _events_in(self, mined: MinedBlock) -> list[TriggerEvent]:
         if mined.header.hash not in self._events:
             self._events[mined.header.hash] = events_in(mined, self.ledger.home.state_machine)
         return self._events[mined.header.hash]
 
-    def _told_by(self, schedule: Address) -> Iterator[tuple[Mined, str, dict[str, Any]]]:
+    def _events_emitted_by(self, schedule: Address) -> Iterator[tuple[MinedBlock, str, dict[str, Any]]]:
         contract = load_contract("TimedSchedule")
         for mined in self._blocks():
             for log in mined.logs:
@@ -195,7 +203,7 @@ class ScheduleChecker:
                     yield mined, *decoded
 
 
-def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
+def _is_due(event: TriggerEvent, awaited: EventScheduleState, mined: MinedBlock) -> bool:
     """Return True if the schedule awaits the event, and the creator authorized its upstream execution, if any."""
     topics = zip(awaited.topics, event.topics, strict=False)
     if event.emitter != awaited.emitter or any(any(wanted) and wanted != topic for wanted, topic in topics):
@@ -203,24 +211,24 @@ def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
     return event.upstream is None or is_authorized(mined.state, mined.state.executions[event.upstream])
 
 
-def _is_poor(schedule: KeptSchedule) -> bool:
+def _is_budget_limited(schedule: StoredSchedule) -> bool:
     """Return True if the schedule's daily spending limit may delay due executions."""
     return schedule.limits.per_day_wei < schedule.balance_wei
 
 
-def _may_be_followed(execution: ExecutionState) -> bool:
+def _is_retryable(execution: ExecutionState) -> bool:
     """Return True if the execution ended without any result, so that its event may be retried."""
     has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
     return execution.status is not ExecutionStatus.RUNNING and not has_result
 
 
-def _runs(mined: Mined | None, execution: ExecutionId | None) -> bool:
+def _is_running(mined: MinedBlock | None, execution: ExecutionId | None) -> bool:
     """Return True if the execution is running at the end of this block."""
     found = None if execution is None or mined is None else mined.state.executions.get(execution)
     return found is not None and found.status is ExecutionStatus.RUNNING
 
 
-def _named(event: StartingEvent | None) -> str:
+def _format_event(event: StartingEvent | None) -> str:
     return (
         "of nothing"
         if event is None

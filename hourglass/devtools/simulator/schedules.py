@@ -9,103 +9,112 @@ from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import creation, creation_for_events, start
+from hourglass.extensions.schedules.contracts.calls import (
+    build_create_call,
+    build_create_for_events_call,
+    encode_start,
+)
 from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.schedule_rules import PAID_GAS
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events
+from hourglass.testing.fakes.chain.schedule_rules import REIMBURSED_GAS
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 from hourglass.workflow.schedules import Overlap, schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 EMITTER = Address(b"\xe7" * ADDRESS_BYTES)
-MOVED = keccak(b"Moved(uint256)")
+MOVED_TOPIC = keccak(b"Moved(uint256)")
 GWEI, ETHER = 10**9, 10**18
-TIMED = 1
+TIMED_SCHEDULE_COUNT = 1
 """Number of time-based schedules."""
-LONGEST_S = 130
+SCHEDULE_DURATION_S = 130
 """Seconds until the schedules end. Some occurrences fall after the main faults have stopped."""
 INTERVALS_S = (17, 29, 43)
 CATCH_UPS_S = (0, 0, 20, 90)
 BURSTS = 2
-MOST_AT_ONCE = (1, 1, 2, 2, 8)
+BURST_SIZE_LIMITS = (1, 1, 2, 2, 8)
 """Possible upper limits for the number of event-emitting transactions in a burst."""
-WORDS_AT_ONCE = 2
+MAX_EVENTS_PER_TRANSACTION = 2
 """Maximum number of events per transaction."""
-MADE_UP = 0.4
+FAKE_TRANSACTION_FORCE = 0.4
 """Up to this `force`, a false start cites a nonexistent transaction; above it, a nonexistent log of a real one."""
 
 
 @dataclass(slots=True)
-class Services:
+class SimulatedSchedules:
     """The simulation's schedules. `user` emits trigger events; `third_party` starts executions for fake events."""
 
     ledger: Ledger
     random: Random
     owner: Account
     user: Account
-    stranger: Account
+    third_party: Account
     ends_at: int = 0
     """The time after which the timed schedules have no more occurrences."""
     _number: int = 0
 
-    def open(self, workflow: str) -> None:
+    def create_schedules(self, workflow: str) -> None:
         """Create the schedules in the next block."""
-        self.ledger.emitters[EMITTER] = MOVED
+        self.ledger.emitters[EMITTER] = MOVED_TOPIC
         now = self.ledger.head.timestamp
-        self.ends_at = now + LONGEST_S
-        for number in range(TIMED):
+        self.ends_at = now + SCHEDULE_DURATION_S
+        for number in range(TIMED_SCHEDULE_COUNT):
             terms = schedule(
                 self.random.choice(INTERVALS_S),
                 payload=b"schedule %d" % number,
                 overlap=self.random.choice(list(Overlap)).name.lower(),
                 catch_up=self.random.choice(CATCH_UPS_S),
             )
-            limits = self._drawn_limits()
+            limits = self._random_limits()
             terms = replace(terms, ends_at=self.ends_at)
             self._send(
-                self.owner, creation(SCHEDULES, self.owner.address, workflow, terms, limits, now, ETHER)
+                self.owner,
+                build_create_call(SCHEDULES, self.owner.address, workflow, terms, limits, now, ETHER),
             )
-        trigger, limits = ChainEvent(EMITTER, (MOVED,)), Limits(ETHER, 100 * GWEI)
+        trigger, limits = ChainEvent(EMITTER, (MOVED_TOPIC,)), Limits(ETHER, 100 * GWEI)
         self._send(
-            self.owner, creation_for_events(SCHEDULES, self.owner.address, workflow, trigger, limits, ETHER)
+            self.owner,
+            build_create_for_events_call(SCHEDULES, self.owner.address, workflow, trigger, limits, ETHER),
         )
 
-    def _drawn_limits(self) -> Limits:
+    def _random_limits(self) -> Limits:
         """Return random limits. One schedule in four gets a run or spending limit that it may exhaust."""
         base_limits = Limits(ETHER, self.random.choice((2, 100)) * GWEI)
         if self.random.random() < 0.75:
             return base_limits
         if self.random.random() < 0.5:
             return replace(base_limits, runs=self.random.randint(1, 4))
-        return replace(base_limits, per_day_wei=int(self.random.uniform(0.5, 5.0) * PAID_GAS * GWEI))
+        return replace(base_limits, per_day_wei=int(self.random.uniform(0.5, 5.0) * REIMBURSED_GAS * GWEI))
 
-    async def happen(self) -> None:
+    async def emit_events(self) -> None:
         """Emit trigger events in bursts at random times while the schedules are active."""
-        moments = sorted(self.random.uniform(0.0, LONGEST_S) for _ in range(BURSTS))
+        moments = sorted(self.random.uniform(0.0, SCHEDULE_DURATION_S) for _ in range(BURSTS))
         loop = asyncio.get_running_loop()
         began = loop.time()
         for moment in moments:
             await asyncio.sleep(began + moment - loop.time())
-            self.burst(self.random.randint(1, self.random.choice(MOST_AT_ONCE)))
+            self.burst(self.random.randint(1, self.random.choice(BURST_SIZE_LIMITS)))
 
     def burst(self, transactions: int) -> None:
         """Send this many event-emitting transactions at once."""
         for _ in range(transactions):
-            words = self.random.randint(1, WORDS_AT_ONCE)
-            self._send(self.user, CallContract(EMITTER, b"".join(self.word() for _ in range(words))))
+            words = self.random.randint(1, MAX_EVENTS_PER_TRANSACTION)
+            self._send(self.user, CallContract(EMITTER, b"".join(self.unique_word() for _ in range(words))))
 
-    def start_falsely(self, force: float) -> None:
+    def start_for_fake_event(self, force: float) -> None:
         """Start an execution for an event that never happened, which the schedule contract cannot detect."""
         for address, schedule_state in self.ledger.newest.state.schedules.items():
-            if not isinstance(schedule_state.kind, Events) or schedule_state.kind.emitter != EMITTER:
+            if (
+                not isinstance(schedule_state.kind, EventScheduleState)
+                or schedule_state.kind.emitter != EMITTER
+            ):
                 continue
-            event = StartingEvent(EMITTER, keccak(self.word()), 0, (MOVED,), self.word())
+            event = StartingEvent(EMITTER, keccak(self.unique_word()), 0, (MOVED_TOPIC,), self.unique_word())
             log = self._latest_event()
-            if log is not None and force > MADE_UP:
-                event = StartingEvent(EMITTER, log.tx_hash, WORDS_AT_ONCE, log.topics, log.data)
-            self._send(self.stranger, CallContract(address, start(Occurrence(address, 0, event))))
+            if log is not None and force > FAKE_TRANSACTION_FORCE:
+                event = StartingEvent(EMITTER, log.tx_hash, MAX_EVENTS_PER_TRANSACTION, log.topics, log.data)
+            self._send(self.third_party, CallContract(address, encode_start(Occurrence(address, 0, event))))
 
     def _latest_event(self) -> ChainLog | None:
         for number in range(self.ledger.head.number, 0, -1):
@@ -115,7 +124,7 @@ class Services:
                     return log
         return None
 
-    def word(self) -> bytes:
+    def unique_word(self) -> bytes:
         """Return a unique 32-byte word."""
         self._number += 1
         return self._number.to_bytes(WORD_BYTES, "big")

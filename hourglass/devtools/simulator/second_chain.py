@@ -10,20 +10,25 @@ from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
-from hourglass.devtools.simulator.adversary.coalition import wrong
+from hourglass.devtools.simulator.adversary.coalition import corrupt_result
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.reports_port import (
+    ConsumerRegistration,
     DeliverReport,
-    NamedConsumer,
+    RemoteDeliveriesConfig,
     RemoteLimits,
-    RemoteTerms,
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger
-from hourglass.testing.fakes.chain.report_rules import REPORTS, number_of, report_on
-from hourglass.testing.fakes.chain.rules import refusal, require_about, require_quorum, verified_weights
+from hourglass.testing.fakes.chain.report_rules import REPORTS, encode_report, number_of
+from hourglass.testing.fakes.chain.rules import (
+    require_certificate_matches,
+    require_quorum,
+    revert_error,
+    verified_weights,
+)
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -42,46 +47,48 @@ from hourglass.workflow.identifiers import (
 )
 from messages.types import PhaseRequest, ReportRequest
 
-ELSEWHERE = ChainId(8_453)
-DELIVERIES_THERE = Address(b"\xde" * ADDRESS_BYTES)
+DESTINATION_CHAIN_ID = ChainId(8_453)
+REMOTE_DELIVERIES_ADDRESS = Address(b"\xde" * ADDRESS_BYTES)
 THRESHOLD = BasisPoints(6_667)
 CONFIRMATIONS = UNTIL_FINALIZED
 """Reports wait for finality, because no simulated reorg reaches a finalized block."""
 LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
 """The destination's minimum stake and maximum table age, chosen so that no simulation hits either limit."""
-DOWN = 0.3
+FAILURE_RATE = 0.3
 """Fraction of requests that fail until faults are cleared."""
-Effect = tuple[WorkflowId, PhaseIndex, int]
+DeliveryKey = tuple[WorkflowId, PhaseIndex, int]
 
 
 @dataclass(slots=True)
-class SecondChain:
+class SimulatedDestinationChain:
     """An in-memory fake of `RemoteDeliveries` and of the transaction sender that aggregators use to call it."""
 
     ledger: Ledger
     """The source chain's ledger, which holds the operator tables for both chains."""
     operator_set: OperatorSetId
     random: Random
-    witness: InvariantChecker
-    fails: float = DOWN
-    acted: dict[Effect, bytes] = field(default_factory=dict)
-    chain_id: ChainId = ELSEWHERE
-    address: Address = DELIVERIES_THERE
+    checker: InvariantChecker
+    failure_rate: float = FAILURE_RATE
+    delivered: dict[DeliveryKey, bytes] = field(default_factory=dict)
+    chain_id: ChainId = DESTINATION_CHAIN_ID
+    address: Address = REMOTE_DELIVERIES_ADDRESS
     """The contract's own address."""
 
-    def mend(self) -> None:
+    def clear_faults(self) -> None:
         """Stop injecting request failures."""
-        self.fails = 0.0
+        self.failure_rate = 0.0
 
-    async def terms(self) -> RemoteTerms:
+    async def terms(self) -> RemoteDeliveriesConfig:
         """Return the contract's configuration: source chain, operator set, threshold and limits."""
-        self._answer()
+        self._maybe_fail()
         verifier = Address(bytes(ADDRESS_BYTES))
-        return RemoteTerms(self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS)
+        return RemoteDeliveriesConfig(
+            self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS
+        )
 
-    async def newest_table(self) -> ReferenceTimestamp:
+    async def latest_table_timestamp(self) -> ReferenceTimestamp:
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
-        self._answer()
+        self._maybe_fail()
         return self._table_time()
 
     async def is_delivered(
@@ -89,41 +96,41 @@ class SecondChain:
         workflow_id: WorkflowId,
         phase_index: PhaseIndex,
         number: int,
-        named: NamedConsumer | None = None,
+        named: ConsumerRegistration | None = None,
     ) -> bool:
         """Return True if the result was delivered. No simulation replaces a consumer, so `named` changes nothing."""
-        self._answer()
-        return (workflow_id, phase_index, number) in self.acted
+        self._maybe_fail()
+        return (workflow_id, phase_index, number) in self.delivered
 
     async def prepare(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery."""
-        self._answer()
+        self._maybe_fail()
         try:
-            delivery_key, _ = self._judged(report, certificate)
+            delivery_key, _ = self._verify_report(report, certificate)
         except RevertedError as error:
             raise ChainError(error.reason, error.detail) from error
-        if delivery_key in self.acted:
-            return DeliveryRefusal(Refused.DELIVERED, "the result has already been delivered")
+        if delivery_key in self.delivered:
+            return DeliveryRefusal(RefusalOutcome.DELIVERED, "the result has already been delivered")
         data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
         return DeliverReport(self.address, data, execution_id=execution_id)
 
     async def send(self, call: Call, *_: object) -> Receipt:
         """Mine the call. Raises RevertedError, and ChainError while the chain is down."""
-        self._answer()
+        self._maybe_fail()
         assert isinstance(call, DeliverReport)
         try:
             report, certificate = load_contract("RemoteDeliveries").arguments("deliver", call.data)
-            delivery_key, result = self._judged(report, certificate)
+            delivery_key, result = self._verify_report(report, certificate)
         except ValueError as error:
-            raise refusal("VerificationFailed") from error
-        if delivery_key in self.acted:
-            raise refusal("AlreadyDelivered")
-        self.acted[delivery_key] = result
-        self.witness.counts.elsewhere += 1
-        if self._held().get(delivery_key) != result:
-            self.witness.broken(
+            raise revert_error("VerificationFailed") from error
+        if delivery_key in self.delivered:
+            raise revert_error("AlreadyDelivered")
+        self.delivered[delivery_key] = result
+        self.checker.counts.delivered_cross_chain += 1
+        if self._source_results().get(delivery_key) != result:
+            self.checker.report_violation(
                 f"The destination chain accepted result {result.hex()[:16]}, which does not exist on the source chain."
             )
         return Receipt(NO_TRANSACTION, BlockNumber(0), True, GAS_USED, 1, ())
@@ -132,10 +139,10 @@ class SecondChain:
         """List the source chain's results that have not been delivered to this chain."""
         return [
             f"phase {index} of execution {number}"
-            for _, index, number in sorted(self._held().keys() - self.acted.keys())
+            for _, index, number in sorted(self._source_results().keys() - self.delivered.keys())
         ]
 
-    def _held(self) -> dict[Effect, bytes]:
+    def _source_results(self) -> dict[DeliveryKey, bytes]:
         """Return the source chain's results that have a consumer on this chain."""
         state = self.ledger.newest.state
         return {
@@ -143,26 +150,26 @@ class SecondChain:
             for number, execution in enumerate(state.executions.values(), start=1)
             for index, phase in execution.phases.items()
             if phase.completed is not None
-            and (execution.workflow_id, index, ELSEWHERE) in self.ledger.remote_consumers
+            and (execution.workflow_id, index, DESTINATION_CHAIN_ID) in self.ledger.remote_consumers
         }
 
-    def _judged(self, report: bytes, certificate: bytes) -> tuple[Effect, bytes]:
+    def _verify_report(self, report: bytes, certificate: bytes) -> tuple[DeliveryKey, bytes]:
         """Verify a report and return its delivery key and result.
 
         Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
         """
-        (decoded_report,) = load_contract("Reports").answer("reportOf", report)
+        (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
         state, machine_settings = self.ledger.newest.state, self.ledger.home
         newest, signed = self._table_time(), Certificate.decode(certificate)
         now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
         if now > expires_at:
-            raise refusal("ReportExpired", expires_at)
+            raise revert_error("ReportExpired", expires_at)
         expiring = expiring_report_id(report_id(self.operator_set, decoded_report), expires_at)
         slot_key = report_slot(machine_settings.chain_id, REPORTS, expiring, newest)
         signed_hash = message_hash(
             slot_key.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
         )
-        require_about(signed, newest, signed_hash)
+        require_certificate_matches(signed, newest, signed_hash)
         require_quorum(
             *verified_weights(state, self.operator_set, signed, now, machine_settings.backend), THRESHOLD
         )
@@ -172,51 +179,53 @@ class SecondChain:
     def _table_time(self) -> ReferenceTimestamp:
         return self.ledger.newest.state.tables[self.operator_set][-1].reference_timestamp
 
-    def _answer(self) -> None:
-        if self.random.random() < self.fails:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {ELSEWHERE} did not respond.")
+    def _maybe_fail(self) -> None:
+        if self.random.random() < self.failure_rate:
+            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {DESTINATION_CHAIN_ID} did not respond.")
 
 
 @dataclass(slots=True)
-class LyingCaller:
+class ByzantineRelayer:
     """A Byzantine aggregator's cross-chain behavior: it corrupts reports and requests signatures for fake results."""
 
-    chain: SecondChain
+    chain: SimulatedDestinationChain
     random: Random
 
     async def send(self, call: Call, *_: object) -> Receipt:
         """Send the call, corrupting one byte of a report delivery half of the time."""
         if isinstance(call, DeliverReport) and self.random.random() < 0.5:
-            call = replace(call, data=wrong(call.data))
+            call = replace(call, data=corrupt_result(call.data))
         return await self.chain.send(call)
 
     def report_request(self, request: PhaseRequest) -> ReportRequest | None:
         """Build the request for a phase's report, final or not. A phase without a result gets an invented one."""
         state, machine_settings = self.chain.ledger.newest.state, self.chain.ledger.home
         phase_key = request.slot.execution_id, request.slot.phase_index
-        if phase_key[0] not in state.executions or phase_key not in state.openings:
+        if phase_key[0] not in state.executions or phase_key not in state.attempt_starts:
             return None
         completed = state.executions[phase_key[0]].phase(phase_key[1]).completed
         result = b"invented" if completed is None else completed.result
         try:
-            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *phase_key, result)
+            report = encode_report(
+                state, self.chain.ledger.remote_consumers, DESTINATION_CHAIN_ID, *phase_key, result
+            )
         except RevertedError:
             return None
-        (decoded_report,) = load_contract("Reports").answer("reportOf", report)
+        (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
         operator_set, newest = self.chain.operator_set, self.chain.ledger.newest.state.tables
         report_key = report_id(operator_set, decoded_report)
         timestamp = newest[operator_set][-1].reference_timestamp
         slot = report_slot(machine_settings.chain_id, REPORTS, report_key, timestamp)
         number = number_of(state, phase_key[0])
         return ReportRequest(
-            slot, operator_set, ELSEWHERE, *phase_key, number, result, (), request.aggregator
+            slot, operator_set, DESTINATION_CHAIN_ID, *phase_key, number, result, (), request.aggregator
         )
 
 
-def consumers_there(
+def destination_consumers(
     workflows: tuple[WorkflowId, ...],
 ) -> dict[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]:
     """Configure a destination-chain consumer for the first phase of each workflow."""
     account = Address(b"\xc5" * ADDRESS_BYTES)
-    named = Consumer(account, chain_id=ELSEWHERE, confirmations=CONFIRMATIONS)
-    return {(workflow_id, PhaseIndex(0), ELSEWHERE): named for workflow_id in workflows}
+    named = Consumer(account, chain_id=DESTINATION_CHAIN_ID, confirmations=CONFIRMATIONS)
+    return {(workflow_id, PhaseIndex(0), DESTINATION_CHAIN_ID): named for workflow_id in workflows}

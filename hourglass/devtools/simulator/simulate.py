@@ -10,33 +10,33 @@ from typing import Any
 
 import structlog
 
-from hourglass.devtools.simulator.faults import mend, strike
+from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import Counts
 from hourglass.devtools.simulator.network import SimulatedNetwork
-from hourglass.devtools.simulator.plan import InjectedFault, Plan, pinpricks, schedule
-from hourglass.devtools.simulator.schedules import Services
-from hourglass.devtools.simulator.second_chain import SecondChain
-from hourglass.devtools.simulator.workflows import TIMEOUT_S, works
+from hourglass.devtools.simulator.plan import InjectedFault, Plan, brief_faults, schedule
+from hourglass.devtools.simulator.schedules import SimulatedSchedules
+from hourglass.devtools.simulator.second_chain import SimulatedDestinationChain
+from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
 from hourglass.workflow.identifiers import ExecutionId
 
-STORM_S = 36.0
+MIN_FAULT_PERIOD_S = 36.0
 """Minimum duration of the period of heavy faults."""
-EVERY_S = 12.0
+EXECUTION_INTERVAL_S = 12.0
 """Interval between the starts of two executions."""
 CALM_SHARE = 4
 """One in this many executions starts in the calm period and is required to complete."""
 ATTEMPTS, DEPTH = 3, 4
 """The maximum number of attempts per phase, and the length of the longest chain of dependent phases."""
-LIMIT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
+EXECUTION_TIMEOUT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
 """Time limit for every execution to end, whether by completing or by timing out."""
 
 
-DELIVERED_S = 900.0
+DELIVERY_TIMEOUT_S = 900.0
 """Time limit for all deliveries. Retries use exponential backoff, so recovery takes at most as long as the outage."""
 
 
-SERVED_S = 900.0
+SCHEDULE_TIMEOUT_S = 900.0
 """Time limit for schedules to start all due executions. Failed starts are retried with exponential backoff."""
 
 
@@ -70,13 +70,13 @@ def simulate(
     """
     executions = executions_for(plan, seed)
     calm = max(1, executions // CALM_SHARE)
-    storm_s = max(STORM_S, (executions - calm) * EVERY_S)
+    storm_s = max(MIN_FAULT_PERIOD_S, (executions - calm) * EXECUTION_INTERVAL_S)
     faults = tuple(fault for fault in schedule(plan, seed, storm_s) if only is None or fault.number in only)
 
     async def storm(world: SimulatedNetwork) -> None:
         await _run(world, faults, storm_s, executions - calm, calm)
 
-    return play(plan, seed, storm, faults, keep_trace)
+    return run_scenario(plan, seed, storm, faults, keep_trace)
 
 
 def executions_for(plan: Plan, seed: int) -> int:
@@ -86,7 +86,7 @@ def executions_for(plan: Plan, seed: int) -> int:
     """
     count = phases = 0
     while phases < plan.phases or count < 2:
-        phases += len(works()[(seed + count) % len(works())].definition.phases)
+        phases += len(main_workflows()[(seed + count) % len(main_workflows())].definition.phases)
         count += 1
     return count
 
@@ -95,7 +95,7 @@ Scenario = Callable[[SimulatedNetwork], Awaitable[None]]
 """A coroutine function that drives a simulation. Any nodes that it starts are stopped afterwards."""
 
 
-def play(
+def run_scenario(
     plan: Plan, seed: int, script: Scenario, faults: tuple[InjectedFault, ...] = (), keep_trace: bool = False
 ) -> SeedResult:
     """Build a network, run the scenario, and return the result. `faults` is only copied into the result."""
@@ -106,7 +106,7 @@ def play(
     async def main() -> None:
         nonlocal ended_at
         loop = asyncio.get_running_loop()
-        others = [loop.create_task(world.mine_for_ever()), loop.create_task(world.back_up_for_ever())]
+        others = [loop.create_task(world.mine_forever()), loop.create_task(world.back_up_forever())]
         try:
             await script(world)
             ended_at = loop.time()
@@ -120,19 +120,19 @@ def play(
             if isinstance(end, Exception):
                 raise end  # a run without mining or backups could pass without testing anything
 
-    with _listening(world):
+    with _capture_internal_errors(world):
         try:
             run_simulated(main, seed)
         except DeadlockError as error:
-            world.witness.broken(f"The simulation made no progress: {error}")
+            world.checker.report_violation(f"The simulation made no progress: {error}")
     return SeedResult(
         seed,
         plan,
         faults,
-        tuple(world.witness.violations),
+        tuple(world.checker.violations),
         world.trace.digest,
         tuple(world.trace.lines),
-        world.witness.counts,
+        world.checker.counts,
         ended_at,
         process_time() - began,
     )
@@ -145,54 +145,56 @@ async def _run(
         node.start()
     background_tasks = []
     if world.services is not None:
-        background_tasks.append(asyncio.create_task(world.services.happen()))
+        background_tasks.append(asyncio.create_task(world.services.emit_events()))
     if world.workloads is not None:
-        background_tasks.append(asyncio.create_task(world.workloads.run(lambda: world.looked("task"))))
+        background_tasks.append(
+            asyncio.create_task(world.workloads.run(lambda: world.on_chain_changed("task")))
+        )
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
-            storm.create_task(_strike_in_time(world, fault))
+            storm.create_task(_inject_when_due(world, fault))
         for number in range(stormy):
-            storm.create_task(_execute_at(world, number * min(EVERY_S, storm_s / stormy)))
+            storm.create_task(_execute_at(world, number * min(EXECUTION_INTERVAL_S, storm_s / stormy)))
         await asyncio.sleep(storm_s)
-    mend(world)
+    clear_faults(world)
     # Wait until all killed nodes have restarted and transactions sent during the faults have had time to be mined.
     await asyncio.sleep(SETTLE_S)
-    calm_since = world.now if faults else world.began
+    calm_since = world.now if faults else world.started_at
     must_complete = [await world.execute() for _ in range(calm)]
-    brief_fault_task = asyncio.get_running_loop().create_task(_prick(world))
+    brief_fault_task = asyncio.get_running_loop().create_task(_inject_brief_faults(world))
     try:
         await until_ended(world, must_complete)
     finally:
         brief_fault_task.cancel()
         await asyncio.gather(brief_fault_task, return_exceptions=True)
         # Cancelling the task may have left a brief fault active.
-        mend(world)
+        clear_faults(world)
     await asyncio.gather(*background_tasks)
     if world.services is not None:
-        await until_served(world, world.services)
+        await wait_for_schedules(world, world.services)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
     await until_ended(world)
-    await _wait_while(world.open_tasks, LIMIT_S)
+    await _wait_while(world.open_tasks, EXECUTION_TIMEOUT_S)
     await until_delivered(world)
     if world.second is not None:
-        await until_reported(world, world.second)
-    world.witness.check_ended(must_complete)
-    world.witness.check_liveness(calm_since)
+        await wait_for_cross_chain_deliveries(world, world.second)
+    world.checker.check_ended(must_complete)
+    world.checker.check_liveness(calm_since)
 
 
-async def _prick(world: SimulatedNetwork) -> None:
-    for fault in pinpricks(world.plan, world.seed):
+async def _inject_brief_faults(world: SimulatedNetwork) -> None:
+    for fault in brief_faults(world.plan, world.seed):
         await asyncio.sleep(fault.at_s)
-        await strike(world, fault)
+        await inject_fault(world, fault)
 
 
 SETTLE_S = 45.0
 """Longer than any fault, so that every killed node runs again."""
 
 
-async def _strike_in_time(world: SimulatedNetwork, fault: InjectedFault) -> None:
+async def _inject_when_due(world: SimulatedNetwork, fault: InjectedFault) -> None:
     await asyncio.sleep(fault.at_s)
-    await strike(world, fault)
+    await inject_fault(world, fault)
 
 
 async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
@@ -201,31 +203,32 @@ async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
 
 
 async def until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
-    """Wait up to `LIMIT_S` for the chosen executions to end, or for all executions if `chosen` is None."""
+    """Wait up to `EXECUTION_TIMEOUT_S` for the chosen executions to end, or for all executions if `chosen` is None."""
     await _wait_while(
-        lambda: any(chosen is None or execution_id in chosen for execution_id in world.running()), LIMIT_S
+        lambda: any(chosen is None or execution_id in chosen for execution_id in world.running()),
+        EXECUTION_TIMEOUT_S,
     )
 
 
-async def until_served(world: SimulatedNetwork, services: Services) -> None:
+async def wait_for_schedules(world: SimulatedNetwork, services: SimulatedSchedules) -> None:
     """Wait, up to a time limit, until the schedules have ended and all their due executions have run."""
 
     def is_busy() -> object:
         is_early = world.ledger.head.timestamp < services.ends_at
-        return is_early or world.running() or world.witness.schedules.unserved()
+        return is_early or world.running() or world.checker.schedules.pending_starts()
 
-    await _wait_while(is_busy, SERVED_S)
+    await _wait_while(is_busy, SCHEDULE_TIMEOUT_S)
 
 
 async def until_delivered(world: SimulatedNetwork) -> None:
     """Wait, up to a time limit, until all results have been delivered to their consumers."""
-    await _wait_while(world.witness.undelivered, DELIVERED_S)
+    await _wait_while(world.checker.undelivered, DELIVERY_TIMEOUT_S)
 
 
-async def until_reported(world: SimulatedNetwork, second: SecondChain) -> None:
+async def wait_for_cross_chain_deliveries(world: SimulatedNetwork, second: SimulatedDestinationChain) -> None:
     """Wait until all results have been delivered to the destination chain. Report a violation on timeout."""
-    if not await _wait_while(second.missing, DELIVERED_S):
-        world.witness.broken(f"The destination chain never received {', '.join(second.missing())}.")
+    if not await _wait_while(second.missing, DELIVERY_TIMEOUT_S):
+        world.checker.report_violation(f"The destination chain never received {', '.join(second.missing())}.")
 
 
 async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:
@@ -239,7 +242,7 @@ async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:
     return True
 
 
-NEVER = (
+FORBIDDEN_LOG_EVENTS = (
     "a duty failed",
     "a report failed",
     "a session failed",
@@ -250,15 +253,15 @@ NEVER = (
 
 
 @contextmanager
-def _listening(world: SimulatedNetwork) -> Iterator[None]:
+def _capture_internal_errors(world: SimulatedNetwork) -> Iterator[None]:
     """Report the nodes' logged internal errors as violations, and discard all other log output."""
 
     def hear(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> str:
-        if event.get("event") in NEVER:
+        if event.get("event") in FORBIDDEN_LOG_EVENTS:
             # Strip the box drawing of exception groups. The last line holds the innermost error.
             words = [line.strip(" |+-") for line in str(event.get("exception", "")).splitlines()]
             last = next(filter(None, reversed(words)), "")
-            world.witness.broken(f"A node logged: {event['event']}: {last}")
+            world.checker.report_violation(f"A node logged: {event['event']}: {last}")
         raise structlog.DropEvent
 
     before = structlog.get_config()

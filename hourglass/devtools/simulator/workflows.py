@@ -11,7 +11,7 @@ from hashlib import sha256
 from typing import Any
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.devtools.simulator.consumers import RECEIVER, REFUSER, TAKER
+from hourglass.devtools.simulator.consumers import ACCEPTING_CONSUMER, CRE_RECEIVER, REVERTING_CONSUMER
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context, TaskContext
 from hourglass.workflow.definition import WorkflowDefinition
@@ -24,7 +24,7 @@ TIMEOUT_S = 60
 INTERVAL_S = 8
 TICKS = 3
 STREAM_S, STREAM_INTERVAL_S = 24, 6
-SPREAD = 50
+OBSERVATION_SPREAD = 50
 """Upper bound on the difference between honest observations of the same value."""
 BASE = 1_000
 BN254_SET, ECDSA_SET = 1, 2
@@ -38,15 +38,15 @@ def true_value(payload: bytes) -> int:
     return BASE + int.from_bytes(sha256(payload).digest()[:2], "big")
 
 
-def seen_by(operator: Address, payload: bytes) -> int:
+def noisy_observation(operator: Address, payload: bytes) -> int:
     """Return an operator's noisy observation of the true value. The noise varies with time."""
     moment = repr(asyncio.get_running_loop().time()).encode()
-    return true_value(payload) + sha256(operator + payload + moment).digest()[0] % SPREAD
+    return true_value(payload) + sha256(operator + payload + moment).digest()[0] % OBSERVATION_SPREAD
 
 
-def is_seen(value: int, payload: bytes) -> bool:
+def is_plausible_observation(value: int, payload: bytes) -> bool:
     """Return True if an honest operator could have observed this value."""
-    return true_value(payload) <= value < true_value(payload) + SPREAD
+    return true_value(payload) <= value < true_value(payload) + OBSERVATION_SPREAD
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,22 +59,22 @@ class CompiledWorkflow:
 
 
 @cache
-def works() -> tuple[CompiledWorkflow, ...]:
+def main_workflows() -> tuple[CompiledWorkflow, ...]:
     """Return the main workflows, compiled once."""
     made = (_five_types(), _agree_then_act(), _two_curves(), _update_then_validate())
-    return tuple(map(_compiled, made))
+    return tuple(map(_compile, made))
 
 
 @cache
-def service() -> CompiledWorkflow:
+def scheduled_workflow() -> CompiledWorkflow:
     """The workflow that schedules execute: a single phase, so that there can be many executions."""
-    return _compiled(_with_one_phase(Workflow("service")))
+    return _compile(_with_one_phase(Workflow("service")))
 
 
 @cache
-def covered() -> CompiledWorkflow:
+def insurable_workflow() -> CompiledWorkflow:
     """Return the workflow whose executions can be insured."""
-    return _compiled(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
+    return _compile(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
 
 
 @cache
@@ -84,25 +84,25 @@ def ticker() -> CompiledWorkflow:
 
     @workflow.continuous(interval=STREAM_INTERVAL_S, keep="latest", **(ON_BN254 | {"timeout": STREAM_S}))
     async def stream(ctx: Context) -> int:
-        return seen_by(ctx.operator, ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload)
 
-    return _compiled(workflow)
+    return _compile(workflow)
 
 
 @cache
-def reaction() -> CompiledWorkflow:
+def event_triggered_workflow() -> CompiledWorkflow:
     """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
 
     @workflow.coordination(reduce=stake_weighted_median, **ON_BN254)
     async def agree(ctx: Context) -> int:
-        return seen_by(ctx.operator, ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload)
 
     @workflow.immediate(after=[agree], **ON_BN254)
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
 
-    return _compiled(workflow)
+    return _compile(workflow)
 
 
 @cache
@@ -114,7 +114,7 @@ def source() -> CompiledWorkflow:
     async def task(ctx: TaskContext) -> bytes:
         return true_value(ctx.payload).to_bytes(WORD_BYTES, "big")
 
-    return _compiled(workflow)
+    return _compile(workflow)
 
 
 @cache
@@ -128,18 +128,26 @@ def follower() -> CompiledWorkflow:
 
     @workflow.coordination(after=[first], reduce=stake_weighted_median, **ON_BN254)
     async def agree(ctx: Context) -> int:
-        return seen_by(ctx.operator, ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload)
 
     workflow.after(source().workflow, source().definition.phases[0].name)
-    return _compiled(workflow)
+    return _compile(workflow)
 
 
-def every_work() -> tuple[CompiledWorkflow, ...]:
+def all_workflows() -> tuple[CompiledWorkflow, ...]:
     """Return all workflows: the main workflows and those used by schedules, insurance and extra workloads."""
-    return *works(), service(), covered(), ticker(), reaction(), source(), follower()
+    return (
+        *main_workflows(),
+        scheduled_workflow(),
+        insurable_workflow(),
+        ticker(),
+        event_triggered_workflow(),
+        source(),
+        follower(),
+    )
 
 
-def _compiled(workflow: Workflow) -> CompiledWorkflow:
+def _compile(workflow: Workflow) -> CompiledWorkflow:
     definition = workflow.compile()
     return CompiledWorkflow(workflow, definition, definition_hash(definition))
 
@@ -161,16 +169,16 @@ def _five_types() -> Workflow:
 
     @workflow.continuous(interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254)
     async def follow(ctx: Context) -> int:
-        return seen_by(ctx.operator, ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload)
 
     @workflow.coordination(
-        after=[measure], reduce=stake_weighted_median, attempts=2, deliver_to=TAKER, **ON_BN254
+        after=[measure], reduce=stake_weighted_median, attempts=2, deliver_to=ACCEPTING_CONSUMER, **ON_BN254
     )
     async def agree(ctx: Context) -> int:
-        return seen_by(ctx.operator, ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload)
 
     @workflow.conditional(
-        after=[agree], when=price_above(BASE - 1), attempts=2, deliver_to=REFUSER, **ON_BN254
+        after=[agree], when=price_above(BASE - 1), attempts=2, deliver_to=REVERTING_CONSUMER, **ON_BN254
     )
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
@@ -188,9 +196,9 @@ def _agree_then_act() -> Workflow:
 
     @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
     async def agree(ctx: Context) -> int:
-        return seen_by(ctx.operator, ctx.payload)
+        return noisy_observation(ctx.operator, ctx.payload)
 
-    @workflow.immediate(after=[agree], deliver_to=RECEIVER, **ON_BN254)
+    @workflow.immediate(after=[agree], deliver_to=CRE_RECEIVER, **ON_BN254)
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
 
@@ -200,7 +208,7 @@ def _agree_then_act() -> Workflow:
 def _two_curves() -> Workflow:
     workflow = Workflow("two curves")
 
-    @workflow.immediate(attempts=3, deliver_to=REFUSER, **ON_ECDSA)
+    @workflow.immediate(attempts=3, deliver_to=REVERTING_CONSUMER, **ON_ECDSA)
     async def first(ctx: Context) -> int:
         return true_value(ctx.payload)
 
@@ -214,7 +222,7 @@ def _two_curves() -> Workflow:
 def _update_then_validate() -> Workflow:
     workflow = Workflow("update then validate")
 
-    @workflow.immediate(attempts=2, deliver_to=TAKER, **ON_BN254)
+    @workflow.immediate(attempts=2, deliver_to=ACCEPTING_CONSUMER, **ON_BN254)
     async def update(ctx: Context) -> int:
         return true_value(ctx.payload)
 

@@ -12,27 +12,32 @@ from random import Random
 
 from hourglass.chain.calls import Account, Call, CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.devtools.simulator.oracle.causes import events_in
-from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED
+from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED_TOPIC
 from hourglass.devtools.simulator.workflows import (
     TIMEOUT_S,
     CompiledWorkflow,
+    event_triggered_workflow,
     follower,
-    reaction,
     source,
     ticker,
 )
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import creation_for_events, start
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
 from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
-from hourglass.workflow.starting_event import AwaitedResult, ResultEvent, StartingEvent, logged_data
+from hourglass.workflow.starting_event import (
+    AwaitedResult,
+    ResultEvent,
+    StartingEvent,
+    encode_result_log_data,
+)
 from hourglass.workflow.trigger_conditions import ChainEvent
 
-SENSOR = Address(b"\xe8" * ADDRESS_BYTES)
+EVENT_EMITTER = Address(b"\xe8" * ADDRESS_BYTES)
 """Address of the contract that emits the events for the event-triggered workflow."""
-SHARE = 0.2
+WORKLOAD_PROBABILITY = 0.2
 """The probability of each workload in a seed."""
 LATEST_START_S = 110.0
 """Latest start of a workload. Some workloads thus start in the calm period, where they must complete."""
@@ -64,16 +69,16 @@ class Workloads:
     chosen: tuple[Workload, ...] = field(init=False)
 
     def __post_init__(self) -> None:
-        self.chosen = tuple(workload for workload in Workload if self.random.random() < SHARE)
+        self.chosen = tuple(workload for workload in Workload if self.random.random() < WORKLOAD_PROBABILITY)
 
-    def open(self) -> None:
+    def set_up(self) -> None:
         """Register the chosen workflows and create their schedules, in the next block."""
         chosen = set(self.chosen)
         if chosen & {Workload.STREAM, Workload.THIRD_PARTY_STREAM}:
             self._send(self.creator, RegisterWorkflow(ticker().definition))
         if chosen & {Workload.EVENT, Workload.FALSE_EVENT}:
-            self.ledger.emitters[SENSOR] = MOVED
-            self._schedule(reaction(), ChainEvent(SENSOR, (MOVED,)))
+            self.ledger.emitters[EVENT_EMITTER] = MOVED_TOPIC
+            self._schedule(event_triggered_workflow(), ChainEvent(EVENT_EMITTER, (MOVED_TOPIC,)))
         if chosen & {Workload.AFTER, Workload.THIRD_PARTY_AFTER}:
             self._send(self.creator, RegisterWorkflow(source().definition))
             self._schedule(follower(), self._upstream_results())
@@ -96,9 +101,9 @@ class Workloads:
             case Workload.THIRD_PARTY_STREAM:
                 self._execute(self.third_party, ticker(), word)
             case Workload.EVENT:
-                self._send(self.third_party, CallContract(SENSOR, word))
+                self._send(self.third_party, CallContract(EVENT_EMITTER, word))
             case Workload.FALSE_EVENT:
-                self._start_for(StartingEvent(SENSOR, word, 0, (MOVED,), word))
+                self._start_for(StartingEvent(EVENT_EMITTER, word, 0, (MOVED_TOPIC,), word))
             case Workload.AFTER:
                 self._execute(self.creator, source(), word)
             case Workload.THIRD_PARTY_AFTER:
@@ -108,7 +113,9 @@ class Workloads:
         """Trigger the creator's schedule with a fake result, or with the result of a third party's execution."""
         if self.random.random() < 0.25:
             awaited = self._upstream_results()
-            self._start_for(StartingEvent(awaited.emitter, word, 0, awaited.topics, logged_data(word)))
+            self._start_for(
+                StartingEvent(awaited.emitter, word, 0, awaited.topics, encode_result_log_data(word))
+            )
             return
         self._execute(self.third_party, source(), word)
         first = self.ledger.head.number
@@ -129,7 +136,7 @@ class Workloads:
     def _schedule(self, work: CompiledWorkflow, event: ChainEvent | ResultEvent) -> None:
         self._send(self.creator, RegisterWorkflow(work.definition))
         terms = self.creator.address, work.definition.name, event, Limits(ETHER, 100 * GWEI)
-        self._send(self.creator, creation_for_events(SCHEDULES, *terms, ETHER))
+        self._send(self.creator, build_create_for_events_call(SCHEDULES, *terms, ETHER))
 
     def _execute(self, account: Account, work: CompiledWorkflow, payload: bytes) -> None:
         for workflow_id, workflow in self.ledger.newest.state.workflows.items():
@@ -138,8 +145,10 @@ class Workloads:
 
     def _start_for(self, event: StartingEvent) -> None:
         for address, schedule in self.ledger.newest.state.schedules.items():
-            if isinstance(schedule.kind, Events) and schedule.kind.emitter == event.emitter:
-                self._send(self.third_party, CallContract(address, start(Occurrence(address, 0, event))))
+            if isinstance(schedule.kind, EventScheduleState) and schedule.kind.emitter == event.emitter:
+                self._send(
+                    self.third_party, CallContract(address, encode_start(Occurrence(address, 0, event)))
+                )
 
     def _send(self, account: Account, call: Call) -> None:
         with suppress(ChainError):

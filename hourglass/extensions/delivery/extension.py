@@ -9,7 +9,7 @@ from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.extension import Core, Extension, Job
-from aggregator.leader_rotation import DELIVERY
+from aggregator.leader_rotation import DELIVERY_RETRY_POLICY
 from aggregator.responses import ResponseHandler
 from aggregator.sending_order import SendingOrder
 from hourglass.certificate.slots import ContractKind
@@ -21,7 +21,7 @@ from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResu
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
-from hourglass.extensions.delivery.jobs.reports import ReportedDeliveries, ReportWork
+from hourglass.extensions.delivery.jobs.reports import CrossChainDeliveries, ReportWork
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.extensions.delivery.metrics import delivery_families, feed_families, remote_delivery_families
 from hourglass.extensions.delivery.routes import report_routes
@@ -30,7 +30,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 
 @dataclass(frozen=True, slots=True)
-class OtherChain:
+class DestinationChain:
     """The `RemoteDeliveries` contract and the transaction sender for one destination chain."""
 
     deliveries: RemoteDeliveries
@@ -52,7 +52,7 @@ class DeliveryExtension(Extension):
         self,
         deliveries: Deliveries | None,
         reports: Reports | None,
-        other_chains: Sequence[OtherChain],
+        other_chains: Sequence[DestinationChain],
         payers: DeliveryPayers | None,
         core: Core,
     ) -> None:
@@ -62,20 +62,20 @@ class DeliveryExtension(Extension):
         self._signatures = ReportSignatures(
             core.edges.bus, core.edges.backend, core.edges.checks, lambda: core.turns.pace
         )
-        self._local = None if deliveries is None else _local_job(core, deliveries)
+        self._local = None if deliveries is None else _build_local_job(core, deliveries)
         self._remote: list[ReportWork] = []
         self._feeds: list[StreamFeedWork] = []
         if self._local is None:
             return
-        core.speculation.add_companion(partial(self._local.deliver_with, core.order.at_once))
-        self._feeds.append(_feed_job(core, self._local, core.sender))
+        core.speculation.add_companion(partial(self._local.deliver_in_same_block, core.order.send_urgent))
+        self._feeds.append(_build_feed_job(core, self._local, core.sender))
         if reports is not None:
             for destination in other_chains:
-                job = _remote_job(core, self._local, reports, self._signatures, destination)
+                job = _build_remote_job(core, self._local, reports, self._signatures, destination)
                 self._remote.append(job)
-                self._feeds.append(_feed_job(core, job, destination.sender))
+                self._feeds.append(_build_feed_job(core, job, destination.sender))
         for feeds in self._feeds:
-            core.streams.certified.connect(feeds.certified)
+            core.streams.certified.connect(feeds.on_value_certified)
 
     def jobs(self) -> Sequence[Job]:
         """Return a delivery job and a feed job for each chain."""
@@ -123,29 +123,33 @@ class DeliveryExtension(Extension):
         """Describe each delivery and feed of an execution in one sentence."""
         for statuses in self.execution_status(execution_id).values():
             for status in statuses:
-                yield status["phase"], _describe(status)
+                yield status["phase"], _describe_status(status)
 
     def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
         """Return the state of each delivery on the source chain."""
-        results = () if self._local is None else self._local.owed.of_execution(execution_id)
+        results = () if self._local is None else self._local.pending.of_execution(execution_id)
         return {result.arguments.phase_index: result.state for result in results}
 
 
-def _local_job(core: Core, deliveries: Deliveries) -> DeliveryWork:
+def _build_local_job(core: Core, deliveries: Deliveries) -> DeliveryWork:
     return DeliveryWork(
         turns=core.turns,
         stopping=core.stopping,
         deliveries=deliveries,
-        send=core.order.after_certificates,
-        waits=replace(DELIVERY, first_s=core.turns.pace.redeliver_s),
-        delivered=core.phases.result_arrived,
-        read_again=core.missed_events.emit,
+        send=core.order.send_deferred,
+        waits=replace(DELIVERY_RETRY_POLICY, initial_backoff_s=core.turns.pace.redeliver_s),
+        delivered=core.phases.on_result_delivered,
+        request_rescan=core.missed_events.emit,
         is_stream=core.source.is_stream,
     )
 
 
-def _remote_job(
-    core: Core, local: DeliveryWork, reports: Reports, signatures: ReportSignatures, destination: OtherChain
+def _build_remote_job(
+    core: Core,
+    local: DeliveryWork,
+    reports: Reports,
+    signatures: ReportSignatures,
+    destination: DestinationChain,
 ) -> ReportWork:
     chain_id = destination.deliveries.chain_id
     return ReportWork(
@@ -153,18 +157,18 @@ def _remote_job(
         turns=core.turns,
         stopping=core.stopping,
         chain_id=chain_id,
-        deliveries=ReportedDeliveries(
+        deliveries=CrossChainDeliveries(
             core.chain, local.deliveries, reports, destination.deliveries, signatures
         ),
-        send=SendingOrder(destination.sender.send, core.source.causes.cause_of).after_certificates,
+        send=SendingOrder(destination.sender.send, core.source.causes.cause_of).send_deferred,
         waits=local.waits,
         delivered=local.delivered,
-        read_again=local.read_again,
+        request_rescan=local.request_rescan,
         is_stream=local.is_stream,
     )
 
 
-def _feed_job(core: Core, deliveries: DeliveryWork, sender: TransactionSender) -> StreamFeedWork:
+def _build_feed_job(core: Core, deliveries: DeliveryWork, sender: TransactionSender) -> StreamFeedWork:
     """Build the feed job of one chain. It shares the consumer registry and send priority of that chain's deliveries."""
     return StreamFeedWork(
         name=f"feeds on chain {sender.chain.chain_id}",
@@ -178,7 +182,7 @@ def _feed_job(core: Core, deliveries: DeliveryWork, sender: TransactionSender) -
     )
 
 
-def _describe(status: Mapping[str, Any]) -> str:
+def _describe_status(status: Mapping[str, Any]) -> str:
     tries = f" after {status['tries']} tries" if status.get("tries", 0) > 1 else ""
     error = f": {status['error']}" if status["error"] else ""
     chain_suffix = f" on chain {status['chain_id']}" if "chain_id" in status else ""

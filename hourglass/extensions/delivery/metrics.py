@@ -44,32 +44,36 @@ METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS)
 
 def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
     """Yield the source-chain delivery metrics. All values are zero if the node has no delivery job."""
-    counted = Counter(() if work is None else (delivery.state for delivery in work.owed.owed.values()))
-    yield DELIVERIES.counted(
+    counted = Counter(
+        () if work is None else (delivery.state for delivery in work.pending.deliveries.values())
+    )
+    yield DELIVERIES.with_samples(
         {(state,): counted[state] for state in (*(work_state.value for work_state in WorkState), "delivered")}
     )
-    yield GIVEN_UP.one(0 if work is None else work.given_up)
+    yield GIVEN_UP.with_value(0 if work is None else work.given_up)
 
 
 def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
     """Yield the delivery metrics of all destination chains."""
     counted = Counter(
-        (str(work.chain_id), delivery.state) for work in works for delivery in work.owed.owed.values()
+        (str(work.chain_id), delivery.state)
+        for work in works
+        for delivery in work.pending.deliveries.values()
     )
     states = (*(work_state.value for work_state in WorkState), "delivered")
-    yield REMOTE_DELIVERIES.counted(
+    yield REMOTE_DELIVERIES.with_samples(
         {
             (str(work.chain_id), state): counted[str(work.chain_id), state]
             for work in works
             for state in states
         }
     )
-    yield REMOTE_WAIT.counted({(str(work.chain_id),): work.longest_wait_s for work in works})
+    yield REMOTE_WAIT.with_samples({(str(work.chain_id),): work.longest_wait_s for work in works})
 
 
 def feed_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
     """Yield the stream feed metrics of all chains."""
-    counted = {str(work.chain.chain_id): work.states() for work in works}
-    yield FEEDS.counted(
+    counted = {str(work.chain.chain_id): work.count_by_state() for work in works}
+    yield FEEDS.with_samples(
         {(chain, state): found[state] for chain, found in counted.items() for state in STATES}
     )

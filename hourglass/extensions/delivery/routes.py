@@ -21,12 +21,14 @@ def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
     """Return the route that serves certified reports. `jobs` has one job for each destination chain."""
 
     async def report(request: web.Request) -> web.Response:
-        chain_id, arguments = _reported(parse_execution_id(request.match_info["id"]), await request.text())
+        chain_id, arguments = _parse_report_request(
+            parse_execution_id(request.match_info["id"]), await request.text()
+        )
         try:
             job = next((job for job in jobs if job.chain_id == chain_id), None)
             if job is None:
                 raise ConfigError(Reason.UNKNOWN_NAME, f"This aggregator does not serve chain {chain_id}.")
-            certified = await job.deliveries.certified(arguments, job.turns.me)
+            certified = await job.deliveries.certify_report(arguments, job.turns.me)
         except HourglassError as error:
             refusal = {"reason": error.reason.code, "detail": error.detail}
             return web.json_response(refusal, status=HTTPStatus.CONFLICT)
@@ -38,7 +40,7 @@ def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
     return [web.post("/executions/{id}/reports", report)]
 
 
-def _reported(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryArguments]:
+def _parse_report_request(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryArguments]:
     try:
         match json.loads(body):
             case {"chain_id": int(chain), "phase": int(phase), "number": int(number), "result": str(result)}:

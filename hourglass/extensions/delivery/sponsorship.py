@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from aggregator.sponsorship import Causes, confirmed_in_time
+from aggregator.sponsorship import SponsorshipResolver, confirmed_in_time
 from hourglass.chain.calls import Call
 from hourglass.chain.codec import SELECTOR_BYTES
 from hourglass.chain.transactions.pricing import Cause
@@ -19,7 +19,9 @@ class DeliveryPayers(Protocol):
         ...
 
 
-async def cause_of_delivery(causes: Causes, payers: DeliveryPayers | None, call: Call) -> Cause | None:
+async def cause_of_delivery(
+    causes: SponsorshipResolver, payers: DeliveryPayers | None, call: Call
+) -> Cause | None:
     """Return the sponsor category of a delivery call, or None for any other call.
 
     An execution's fee does not pay for its deliveries, so a third party's delivery counts as paid only if the
@@ -32,7 +34,7 @@ async def cause_of_delivery(causes: Causes, payers: DeliveryPayers | None, call:
         if isinstance(call, DeliverReport)
         else ExecutionId(call.data[SELECTOR_BYTES : SELECTOR_BYTES + WORD_BYTES])
     )
-    started = await causes.started(execution_id)
+    started = await causes.sponsorship_of(execution_id)
     if started is None or started.cause is Cause.CREATOR:
         return Cause.STRANGER if started is None else started.cause
     is_paid = payers is not None and await confirmed_in_time(payers.pays_for_deliveries(started.creator))

@@ -4,36 +4,38 @@ import json
 from typing import Any
 
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.monitoring.status_client import ask_records, request
+from hourglass.monitoring.status_client import build_request, fetch_records
 from hourglass.runtime.http_fetch import fetch
 from hourglass.workflow.identifiers import ExecutionId
 
-SIGNING_S = 70.0
+REPORT_SIGNING_TIMEOUT_S = 70.0
 """How long an aggregator may take to collect the operators' signatures of a report."""
 
 
-def ask_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+def fetch_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """Fetch an execution's delivery records from an aggregator. Return an empty list if it is unreachable."""
-    return ask_records("deliveries", url, execution_id, token) or []
+    return fetch_records("deliveries", url, execution_id, token) or []
 
 
-def ask_remote_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+def fetch_remote_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """Fetch an execution's cross-chain delivery records. Return an empty list if the aggregator is unreachable."""
-    return ask_records("remote_deliveries", url, execution_id, token) or []
+    return fetch_records("remote_deliveries", url, execution_id, token) or []
 
 
-def ask_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+def fetch_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """Fetch an execution's stream feed records. Return an empty list if the aggregator is unreachable."""
-    return ask_records("feeds", url, execution_id, token) or []
+    return fetch_records("feeds", url, execution_id, token) or []
 
 
-def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -> tuple[bytes, bytes] | str:
+def fetch_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -> tuple[bytes, bytes] | str:
     """Request a cross-chain report from an aggregator. Return the report and its certificate, or an error message."""
     body = {"phase": result.phase_index, "number": result.number, "result": "0x" + result.result.hex()}
-    http_request = request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
+    http_request = build_request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
     http_request.data = json.dumps(body | {"chain_id": chain_id}).encode("ascii")
     try:
-        match json.loads(fetch(http_request, SIGNING_S, 2 * SIGNING_S, any_status=True)):
+        match json.loads(
+            fetch(http_request, REPORT_SIGNING_TIMEOUT_S, 2 * REPORT_SIGNING_TIMEOUT_S, any_status=True)
+        ):
             case {"report": str(report), "certificate": str(certificate)}:
                 return bytes.fromhex(report[2:]), bytes.fromhex(certificate[2:])
             case {"reason": str(code), "detail": str(detail)}:

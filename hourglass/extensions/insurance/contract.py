@@ -11,7 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract, read_contract
 from hourglass.chain.create2 import address_of_creation
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
@@ -20,9 +20,9 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, WorkflowId
 
 BASIS_POINTS = 10_000
-AT_ONCE = 16
+LEGACY_READ_CONCURRENCY = 16
 """Number of offers read concurrently from the contract's first version, which has no pagination."""
-PAGE = 500
+PAGE_SIZE = 500
 """Number of offers per request. Pagination is needed because anyone can create any number of offers."""
 
 
@@ -35,19 +35,19 @@ class CoverOffer:
     workflow_id: WorkflowId
     free_wei: int
     """The part of the underwriter's deposit that is not locked."""
-    most_wei: int
+    max_insured_wei: int
     """The maximum total amount that the offer insures at any time."""
     premium_bps: int
     covered_wei: int = 0
     """The part of the deposit that is locked for executions."""
-    rests: bool = False
+    is_suspended: bool = False
     """True if the offer has paid out since it was last renewed. A suspended offer insures no new executions."""
     payload_hash: bytes = keccak(b"")
 
     @property
     def available_wei(self) -> int:
         """The maximum amount that the offer can currently insure for one execution."""
-        return 0 if self.rests else min(self.free_wei, self.most_wei - self.covered_wei)
+        return 0 if self.is_suspended else min(self.free_wei, self.max_insured_wei - self.covered_wei)
 
     def premium_wei(self, amount_wei: int) -> int:
         """Return the premium for insuring `amount_wei`, rounded up."""
@@ -66,7 +66,7 @@ class EvmCover(DeployedContract):
 
         Raises `ConfigError(CONTRACT_MISSING)` if the address has no code.
         """
-        address = named or address_of_creation(creation(chain))
+        address = named or address_of_creation(creation_code(chain))
         if not await chain.has_code(address):
             detail = (
                 f"State machine {chain.state_machine} has no insurance contract. Deploy one with `hourglass deploy "
@@ -79,14 +79,14 @@ class EvmCover(DeployedContract):
         try:
             await cover.account_of(ZERO_ADDRESS)
         except RevertedError:
-            return cls(chain, address, released_contract())
+            return cls(chain, address, first_version_contract())
         return cover
 
     @classmethod
-    async def find_released(cls, chain: EvmChain) -> "EvmCover | None":
+    async def find_first_version(cls, chain: EvmChain) -> "EvmCover | None":
         """Return a client for the contract's first version, or None if it is not deployed for this state machine."""
-        address = address_of_creation(released_contract().creation(str(chain.state_machine)))
-        return cls(chain, address, released_contract()) if await chain.has_code(address) else None
+        address = address_of_creation(first_version_contract().creation(str(chain.state_machine)))
+        return cls(chain, address, first_version_contract()) if await chain.has_code(address) else None
 
     # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
 
@@ -94,19 +94,25 @@ class EvmCover(DeployedContract):
         """Return the offers for one workflow, or for all workflows, cheapest first."""
         found: list[CoverOffer] = []
         # Offers are numbered from 0 without gaps and are never removed.
-        is_first_version = self.contract is released_contract()
-        size, page_from = (AT_ONCE, self._one_by_one) if is_first_version else (PAGE, self._page)
+        is_first_version = self.contract is first_version_contract()
+        size, page_from = (
+            (LEGACY_READ_CONCURRENCY, self._read_legacy_page)
+            if is_first_version
+            else (PAGE_SIZE, self._read_page)
+        )
         while not len(found) % size and (page := await page_from(len(found))):
             found += page
         wanted = [offer for offer in found if workflow_id in (None, offer.workflow_id)]
         return tuple(sorted(wanted, key=lambda offer: (offer.premium_bps, offer.number)))
 
-    async def _page(self, first: int) -> list[CoverOffer]:
-        page = await self.read_one("offersFrom", first, PAGE)
-        return [_offer(number, fields) for number, fields in enumerate(page, first)]
+    async def _read_page(self, first: int) -> list[CoverOffer]:
+        page = await self.read_one("offersFrom", first, PAGE_SIZE)
+        return [_decode_offer(number, fields) for number, fields in enumerate(page, first)]
 
-    async def _one_by_one(self, first: int) -> list[CoverOffer]:
-        page = await all_of(self._offer_if_any(number) for number in range(first, first + AT_ONCE))
+    async def _read_legacy_page(self, first: int) -> list[CoverOffer]:
+        page = await gather_or_cancel(
+            self._offer_if_any(number) for number in range(first, first + LEGACY_READ_CONCURRENCY)
+        )
         return [offer for offer in page if offer is not None]
 
     async def _offer_if_any(self, number: int) -> CoverOffer | None:
@@ -125,16 +131,16 @@ class EvmCover(DeployedContract):
         for offer in offers:
             if offer.available_wei >= amount_wei:
                 return offer
-        largest_available = ETHER.shown(max((offer.available_wei for offer in offers), default=0))
+        largest_available = ETHER.format_amount(max((offer.available_wei for offer in offers), default=0))
         detail = (
-            f"No offer covers {ETHER.shown(amount_wei)} for one execution of this workflow with this payload. The "
+            f"No offer covers {ETHER.format_amount(amount_wei)} for one execution of this workflow with this payload. The "
             f"largest available amount is {largest_available}. `hourglass cover list` shows all offers."
         )
         raise ConfigError(Reason.UNKNOWN_NAME, detail)
 
     async def offer(self, number: int) -> CoverOffer:
         """The offer with this number."""
-        return _offer(number, await self.read("offers", number))
+        return _decode_offer(number, await self.read("offers", number))
 
     # ── Accounts ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -153,19 +159,21 @@ class EvmCover(DeployedContract):
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def starting(self, offer: CoverOffer, amount_wei: int, payload: bytes, fee_wei: int) -> CallContract:
+    def build_start_call(
+        self, offer: CoverOffer, amount_wei: int, payload: bytes, fee_wei: int
+    ) -> CallContract:
         """Build the call that starts an insured execution and pays the execution fee and the premium."""
         # Pass the workflow ID too, because a reorg may assign the offer number to a different offer.
         arguments = offer.workflow_id, offer.number, amount_wei, payload
         return self.call("startOnly", *arguments, value_wei=offer.premium_wei(amount_wei) + fee_wei)
 
 
-def _offer(number: int, fields: Sequence[Any]) -> CoverOffer:
+def _decode_offer(number: int, fields: Sequence[Any]) -> CoverOffer:
     underwriter, free, workflow_id, *others = fields
     return CoverOffer(number, underwriter, workflow_id, free, *others)
 
 
-def started_in(receipt: Receipt) -> ExecutionId:
+def started_execution_id(receipt: Receipt) -> ExecutionId:
     """Return the ID of the execution that a transaction started."""
     (started,) = (
         logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
@@ -173,18 +181,18 @@ def started_in(receipt: Receipt) -> ExecutionId:
     return started.execution_id
 
 
-def from_account(account: Address, function: str, *arguments: object) -> CallContract:
+def build_account_call(account: Address, function: str, *arguments: object) -> CallContract:
     """Build a `cancel` or `collect` call to a buyer's `CoverAccount`."""
     return CallContract(account, load_contract("CoverAccount").call(function, *arguments))
 
 
-def creation(chain: EvmChain) -> bytes:
+def creation_code(chain: EvmChain) -> bytes:
     """Return the creation code of the insurance contract for the chain's state machine."""
     return load_contract("ExecutionCover").creation(str(chain.state_machine))
 
 
 @cache
-def released_contract() -> Contract:
+def first_version_contract() -> Contract:
     """Load the first version of `ExecutionCover`, which stays supported because it cannot be upgraded."""
     folder = resources.files("hourglass.extensions.insurance")
     return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))

@@ -8,8 +8,8 @@ from aiohttp import web
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import ConsolePage
 from hourglass.common.keccak import keccak
-from hourglass.extensions.schedules.console_view import schedule_page, with_names
-from hourglass.extensions.schedules.jobs.starts import Scheduled, StartWork
+from hourglass.extensions.schedules.console_view import add_trigger_names, build_schedule_page
+from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import Address
 
@@ -46,7 +46,7 @@ class SchedulePages:
     async def _load_list(self, data: ConsoleData, _: web.Request) -> dict[str, object]:
         runs = _runs_by_initiator(data)
         rows = [
-            schedule_page(schedule, runs.get(schedule.stands.schedule, ()), data.now)
+            build_schedule_page(schedule, runs.get(schedule.stands.schedule, ()), data.now)
             for schedule in await self._schedules(data)
         ]
         return {"rows": rows, "is_served": self.starts is not None}
@@ -57,19 +57,19 @@ class SchedulePages:
         address = Address(bytes.fromhex(request.match_info["address"][2:]))
         for schedule in await self._schedules(data):
             if schedule.stands.schedule == address:
-                runs, missed = _runs_by_initiator(data), await self.starts.left_out(address)
-                return {"view": schedule_page(schedule, runs.get(address, ()), data.now, missed)}
+                runs, missed = _runs_by_initiator(data), await self.starts.latest_missed(address)
+                return {"view": build_schedule_page(schedule, runs.get(address, ()), data.now, missed)}
         return None
 
-    async def _schedules(self, data: ConsoleData) -> list[Scheduled]:
+    async def _schedules(self, data: ConsoleData) -> list[ScheduleSnapshot]:
         """Return all schedules, with the names of the workflows whose results they wait for."""
-        schedules = () if self.starts is None else self.starts.scheduled()
+        schedules = () if self.starts is None else self.starts.snapshots()
         awaited = (schedule.stands.awaits for schedule in schedules)
         name_hashes = {event.topics[-2] for event in awaited if event and event.topics}
         names = data.history.names if any(name_hashes) else {}
         ids = [workflow_id for workflow_id, name in names.items() if keccak(name.encode()) in name_hashes]
         definitions = tuple((await data.definitions(ids)).values()) if ids else ()
-        return [with_names(schedule, definitions) for schedule in schedules]
+        return [add_trigger_names(schedule, definitions) for schedule in schedules]
 
 
 def _runs_by_initiator(data: ConsoleData) -> dict[Address, list[ExecutionState]]:

@@ -3,23 +3,23 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from aggregator.console.formats import EXECUTIONS, ShownState
-from hourglass.extensions.schedules.contracts.event_names import in_words
+from aggregator.console.formats import EXECUTIONS, DisplayState
+from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import Overview
 from hourglass.extensions.schedules.contracts.status import (
-    LeftOut,
+    MissedOccurrence,
     ScheduleStatus,
-    ether,
+    describe_schedule,
+    format_ether,
     is_active,
-    standing,
 )
-from hourglass.extensions.schedules.jobs.starts import Scheduled
+from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.starting_event import is_result, name_topics
 
-SHOWN_RUNS = 12
+MAX_DISPLAYED_RUNS = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,40 +30,45 @@ class SchedulePage:
     state: str
     status: ScheduleStatus
     """The status sentence and advice, as printed by `hourglass why`."""
-    runs: tuple[tuple[str, ShownState], ...]
+    runs: tuple[tuple[str, DisplayState], ...]
     """The ID and display state of the schedule's latest executions, oldest first."""
 
     @property
     def deposit(self) -> str:
         """The formatted balance."""
-        return ether(self.overview.balance_wei)
+        return format_ether(self.overview.balance_wei)
 
     @property
     def daily_limit(self) -> str:
         """The formatted daily spending limit, or an empty string if it is unknown."""
-        return "" if self.overview.limits is None else ether(self.overview.limits.per_day_wei)
+        return "" if self.overview.limits is None else format_ether(self.overview.limits.per_day_wei)
 
 
-def schedule_page(
-    scheduled: Scheduled, executions: Sequence[ExecutionState], now: ChainTime, before: LeftOut | None = None
+def build_schedule_page(
+    scheduled: ScheduleSnapshot,
+    executions: Sequence[ExecutionState],
+    now: ChainTime,
+    before: MissedOccurrence | None = None,
 ) -> SchedulePage:
     """Build the view model of a schedule.
 
     `executions` are the executions that the schedule has started. `before` is its latest occurrence, if that was
     skipped or missed.
     """
-    status = standing(scheduled.stands, now, scheduled.due, scheduled.error, before)
+    status = describe_schedule(scheduled.stands, now, scheduled.due, scheduled.error, before)
     if scheduled.stands.is_paused:
         state = "paused"
     elif not is_active(scheduled.stands):
         state = "ended"
     else:
         state = "runs" if status.cause is None else "needs attention"
-    runs = tuple(("0x" + run.execution_id.hex(), EXECUTIONS[run.status]) for run in executions[-SHOWN_RUNS:])
+    runs = tuple(
+        ("0x" + run.execution_id.hex(), EXECUTIONS[run.status]) for run in executions[-MAX_DISPLAYED_RUNS:]
+    )
     return SchedulePage(scheduled.stands, state, status, runs)
 
 
-def with_names(scheduled: Scheduled, known: Iterable[WorkflowDefinition]) -> Scheduled:
+def add_trigger_names(scheduled: ScheduleSnapshot, known: Iterable[WorkflowDefinition]) -> ScheduleSnapshot:
     """If the schedule is triggered by another workflow's results, add the workflow and phase names found in `known`."""
     awaits = scheduled.stands.awaits
     if awaits is None or not is_result(awaits.topics):
@@ -71,6 +76,6 @@ def with_names(scheduled: Scheduled, known: Iterable[WorkflowDefinition]) -> Sch
     for definition in known:
         for phase in definition.phases:
             if name_topics(definition.name, phase.name) == awaits.topics[-2:]:
-                starts = in_words(awaits.emitter, awaits.topics, f"{definition.name}: {phase.name}")
+                starts = describe_trigger(awaits.emitter, awaits.topics, f"{definition.name}: {phase.name}")
                 return replace(scheduled, stands=replace(scheduled.stands, starts=starts))
     return scheduled

@@ -28,7 +28,7 @@ class SchedulesExtension(Extension):
     def __init__(self, schedules: Schedules | None, creations: EventContract | None, core: Core) -> None:
         self._creations = creations
         self._authorization = core.source.causes.authorization
-        self._starts = None if schedules is None else _start_job(core, schedules)
+        self._starts = None if schedules is None else _build_start_job(core, schedules)
 
     def jobs(self) -> Sequence[Job]:
         """Return the payment job and the start job."""
@@ -46,7 +46,7 @@ class SchedulesExtension(Extension):
         """Return the sponsor category of a scheduled start, or None for any other call."""
         if self._starts is None:
             return None
-        return await cause_of_start(self._authorization, self._starts.known, call)
+        return await cause_of_start(self._authorization, self._starts.find_schedule, call)
 
     def metrics(self) -> Iterator[Family]:
         """Return the metrics of due starts and deposits."""
@@ -57,8 +57,8 @@ class SchedulesExtension(Extension):
         return SchedulePages(self._starts).pages()
 
 
-def _start_job(core: Core, schedules: Schedules) -> StartWork:
-    send = core.order.after_certificates
+def _build_start_job(core: Core, schedules: Schedules) -> StartWork:
+    send = core.order.send_deferred
     return StartWork(
         turns=core.turns,
         stopping=core.stopping,

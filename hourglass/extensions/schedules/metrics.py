@@ -8,7 +8,7 @@ from aggregator.metrics import COUNTER, GAUGE, define_metric
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.extensions.schedules.jobs.starts import StartWork
 
-MAX_MEASURED = 100
+MAX_SCHEDULE_SERIES = 100
 """Maximum number of schedules with their own time series, because anyone can create any number of schedules."""
 
 DUE = define_metric(
@@ -17,7 +17,7 @@ DUE = define_metric(
     "Number of due scheduled executions, by state. The state `failing` means that the start failed.",
     "state",
 )
-DRY = define_metric(
+DEPOSIT_EXHAUSTION_TIME = define_metric(
     "schedule_dry_timestamp_seconds",
     GAUGE,
     "Estimated time at which a schedule's deposit is used up, for the active schedules with the most ether.",
@@ -25,21 +25,21 @@ DRY = define_metric(
     "owner",
 )
 STARTED = define_metric("schedules_started_total", COUNTER, "Executions started for schedules.")
-METRICS = (DUE, DRY, STARTED)
+METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED)
 
 
 def schedule_families(work: StartWork | None) -> Iterator[Family]:
     """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
     pending = [] if work is None else [start for start in work.starts.all() if not start.is_started]
     stuck = [start for start in pending if start.progress.error]
-    yield DUE.counted({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})
+    yield DUE.with_samples({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})
     active = [
         overview
         for overview in (() if work is None else work.overview)
         if overview.lasts_until and is_active(overview)
     ]
-    richest = sorted(active, key=lambda overview: overview.balance_wei, reverse=True)[:MAX_MEASURED]
-    yield DRY.counted(
+    richest = sorted(active, key=lambda overview: overview.balance_wei, reverse=True)[:MAX_SCHEDULE_SERIES]
+    yield DEPOSIT_EXHAUSTION_TIME.with_samples(
         {(str(overview.schedule), str(overview.owner)): overview.lasts_until or 0 for overview in richest}
     )
-    yield STARTED.one(0 if work is None else work.started)
+    yield STARTED.with_value(0 if work is None else work.started)

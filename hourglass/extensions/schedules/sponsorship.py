@@ -22,7 +22,7 @@ async def cause_of_start(
         schedule is not None
         and schedule.is_registered
         and (
-            schedule.is_own
+            schedule.is_creator_owned
             or await confirmed_in_time(authorization.trusts(schedule.creator, call.to, schedule.owner))
         )
     ):

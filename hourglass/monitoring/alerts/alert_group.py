@@ -20,7 +20,7 @@ from hourglass.errors import HourglassError
 from hourglass.monitoring.alerts.expressions import Labels, MetricHistory
 from hourglass.monitoring.alerts.rules import Rule
 
-REPEAT_S = 4 * 3_600
+REPEAT_INTERVAL_S = 4 * 3_600
 """Interval at which a firing alert is sent again. It matches Alertmanager's default."""
 
 CauseOf = Callable[[str, str], HourglassError | None]
@@ -35,23 +35,23 @@ class Alert:
     annotations: Mapping[str, str]
     since: float
     """The time at which the alert's condition became true."""
-    held_at: float
+    last_true_at: float
     """The last time at which the alert's condition was true."""
     fired_at: float | None = None
-    over_at: float | None = None
+    resolved_at: float | None = None
 
     @property
-    def fires(self) -> bool:
+    def is_firing(self) -> bool:
         """True if the alert has fired and has not been resolved."""
-        return self.fired_at is not None and self.over_at is None
+        return self.fired_at is not None and self.resolved_at is None
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
+class Notification:
     """The firing and resolved alerts of one rule, sent to the webhook in one request."""
 
     firing: Mapping[Labels, Alert]
-    over: Mapping[Labels, Alert]
+    resolved: Mapping[Labels, Alert]
     """Resolved alerts that the webhook may have received as firing."""
 
 
@@ -63,75 +63,75 @@ class AlertGroup:
     node: Mapping[str, str]
     """The labels that identify the node."""
     alerts: dict[Labels, Alert] = field(default_factory=dict)
-    _offered: frozenset[Labels] = frozenset()
+    _sent: frozenset[Labels] = frozenset()
     """Alerts that were sent as firing, whether or not the webhook confirmed receipt."""
-    _told: frozenset[Labels] = frozenset()
+    _acknowledged: frozenset[Labels] = frozenset()
     """Alerts that the webhook has confirmed receiving as firing."""
-    _told_at: float = float("-inf")
+    _acknowledged_at: float = float("-inf")
 
-    def look(self, metrics: MetricHistory, cause_of: CauseOf) -> None:
+    def evaluate(self, metrics: MetricHistory, cause_of: CauseOf) -> None:
         """Evaluate the rule on the current metrics and update the state of its alerts."""
         now, held = metrics.now, self.rule.condition.evaluate(metrics)
         for labels, value in held.items():
             known = self.alerts.get(labels)
             alert = Alert(
-                *self._said(labels, value, cause_of),
+                *self._labels_and_annotations(labels, value, cause_of),
                 since=now if known is None else known.since,
-                held_at=now,
+                last_true_at=now,
                 fired_at=None if known is None else known.fired_at,
             )
             if alert.fired_at is None and now - alert.since >= self.rule.after_s:
                 alert = replace(alert, fired_at=now)
             self.alerts[labels] = alert
         for labels in self.alerts.keys() - held.keys():
-            self._fade(labels, now)
+            self._resolve_if_cleared(labels, now)
 
-    def _fade(self, labels: Labels, now: float) -> None:
+    def _resolve_if_cleared(self, labels: Labels, now: float) -> None:
         alert = self.alerts[labels]
-        if alert.fires and now - alert.held_at >= self.rule.after_s:
-            alert = self.alerts[labels] = replace(alert, over_at=now)
-        if not alert.fires and labels not in self._offered:
+        if alert.is_firing and now - alert.last_true_at >= self.rule.after_s:
+            alert = self.alerts[labels] = replace(alert, resolved_at=now)
+        if not alert.is_firing and labels not in self._sent:
             del self.alerts[labels]
 
-    def _said(
+    def _labels_and_annotations(
         self, series_labels: Labels, value: float, cause_of: CauseOf
     ) -> tuple[Mapping[str, str], Mapping[str, str]]:
         """Build an alert's labels and annotations."""
         rule = self.rule
         labels = {**self.node, **dict(series_labels), "alertname": rule.name, "severity": rule.severity.value}
         annotations = {
-            "summary": filled(rule.summary, labels, value),
-            "description": filled(rule.remedy, labels, value),
+            "summary": render_template(rule.summary, labels, value),
+            "description": render_template(rule.remedy, labels, value),
         }
         for cause in filter(None, (cause_of(*label) for label in sorted(series_labels))):
             annotations["reason"] = f"{cause.reason.code}: {cause}"
         return labels, annotations
 
-    def offer(self, now: float) -> Notice | None:
+    def next_notification(self, now: float) -> Notification | None:
         """Return the next notification to send, or None if none is due."""
-        firing = {labels: alert for labels, alert in self.alerts.items() if alert.fires}
-        over = {labels: self.alerts[labels] for labels in self._offered - firing.keys()}
-        silent_s = now - self._told_at
-        has_changes = over or firing.keys() != self._told
-        if silent_s < self.rule.after_s or not (has_changes or (firing and silent_s >= REPEAT_S)):
+        firing = {labels: alert for labels, alert in self.alerts.items() if alert.is_firing}
+        over = {labels: self.alerts[labels] for labels in self._sent - firing.keys()}
+        silent_s = now - self._acknowledged_at
+        has_changes = over or firing.keys() != self._acknowledged
+        if silent_s < self.rule.after_s or not (has_changes or (firing and silent_s >= REPEAT_INTERVAL_S)):
             return None
-        self._offered |= firing.keys()
-        return Notice(firing, over)
+        self._sent |= firing.keys()
+        return Notification(firing, over)
 
-    def told(self, notice: Notice, now: float) -> None:
+    def acknowledge(self, notice: Notification, now: float) -> None:
         """Record that the webhook has accepted the notification."""
-        self._offered = self._told = frozenset(notice.firing)
-        self._told_at = now
-        for labels in notice.over:
-            if not self.alerts[labels].fires:
+        self._sent = self._acknowledged = frozenset(notice.firing)
+        self._acknowledged_at = now
+        for labels in notice.resolved:
+            if not self.alerts[labels].is_firing:
                 del self.alerts[labels]
 
 
-PLACE = re.compile(r"\{\{ \$(?:labels\.(?P<label>\w+)|value(?: \| (?P<form>\w+))?) \}\}")
+PLACEHOLDER = re.compile(r"\{\{ \$(?:labels\.(?P<label>\w+)|value(?: \| (?P<form>\w+))?) \}\}")
 DAY_S = 86_400
 
 
-def _duration(seconds: float) -> str:
+def _humanize_duration(seconds: float) -> str:
     if abs(seconds) < 60:
         return f"{seconds:.4g}s"
     sign, left = "-" if seconds < 0 else "", int(abs(seconds))
@@ -143,26 +143,26 @@ def _duration(seconds: float) -> str:
     return sign + " ".join(f"{size}{unit}" for size, unit in parts[first:])
 
 
-FORMS: Mapping[str | None, Callable[[float], str]] = {
+VALUE_FORMATTERS: Mapping[str | None, Callable[[float], str]] = {
     None: lambda value: f"{value:.6g}",
     "humanizePercentage": lambda value: f"{value * 100:.4g}%",
-    "humanizeDuration": _duration,
+    "humanizeDuration": _humanize_duration,
 }
 
 
-def filled(text: str, labels: Mapping[str, str], value: float) -> str:
+def render_template(text: str, labels: Mapping[str, str], value: float) -> str:
     """Substitute the labels and the value into a Prometheus-style alert template."""
 
     def substitute(placeholder: re.Match[str]) -> str:
         name = placeholder["label"]
-        return FORMS[placeholder["form"]](value) if name is None else labels.get(name, "")
+        return VALUE_FORMATTERS[placeholder["form"]](value) if name is None else labels.get(name, "")
 
-    return PLACE.sub(substitute, text)
+    return PLACEHOLDER.sub(substitute, text)
 
 
 VERSION = "4"
 RECEIVER = "hourglass"
-NOT_OVER = "0001-01-01T00:00:00Z"
+ZERO_TIME = "0001-01-01T00:00:00Z"
 """Go's zero time: Alertmanager's end time of a firing alert."""
 GROUPED_BY = ("alertname", "instance")
 FNV_OFFSET, FNV_PRIME, FNV_BITS = 0xCBF29CE484222325, 0x100000001B3, 64
@@ -171,15 +171,15 @@ SEPARATOR = b"\xff"
 """Separates label names and values in a fingerprint. This byte never occurs in UTF-8."""
 
 
-def body(notice: Notice) -> dict[str, Any]:
+def webhook_payload(notice: Notification) -> dict[str, Any]:
     """Build the JSON body of a notification in Alertmanager's webhook format (version 4), so existing receivers work.
 
     The notification must contain at least one alert.
     """
     alerts = sorted(
-        (*notice.firing.values(), *notice.over.values()), key=lambda alert: sorted(alert.labels.items())
+        (*notice.firing.values(), *notice.resolved.values()), key=lambda alert: sorted(alert.labels.items())
     )
-    common = _common(alert.labels for alert in alerts)
+    common = _common_items(alert.labels for alert in alerts)
     group = {name: common[name] for name in GROUPED_BY if name in common}
     named = ", ".join(f'{name}="{value}"' for name, value in group.items())
     return {
@@ -190,19 +190,19 @@ def body(notice: Notice) -> dict[str, Any]:
         "receiver": RECEIVER,
         "groupLabels": group,
         "commonLabels": common,
-        "commonAnnotations": _common(alert.annotations for alert in alerts),
+        "commonAnnotations": _common_items(alert.annotations for alert in alerts),
         "externalURL": "",
-        "alerts": [_alert(alert) for alert in alerts],
+        "alerts": [_alert_payload(alert) for alert in alerts],
     }
 
 
-def _alert(alert: Alert) -> dict[str, Any]:
+def _alert_payload(alert: Alert) -> dict[str, Any]:
     return {
-        "status": _status(alert.fires),
+        "status": _status(alert.is_firing),
         "labels": dict(alert.labels),
         "annotations": dict(alert.annotations),
-        "startsAt": _time(alert.fired_at or alert.since),
-        "endsAt": NOT_OVER if alert.over_at is None else _time(alert.over_at),
+        "startsAt": _format_time(alert.fired_at or alert.since),
+        "endsAt": ZERO_TIME if alert.resolved_at is None else _format_time(alert.resolved_at),
         "generatorURL": "",
         "fingerprint": fingerprint(alert.labels),
     }
@@ -221,11 +221,11 @@ def _status(fires: bool) -> str:
     return "firing" if fires else "resolved"
 
 
-def _time(seconds: float) -> str:
+def _format_time(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
-def _common(label_sets: Iterable[Mapping[str, str]]) -> dict[str, str]:
+def _common_items(label_sets: Iterable[Mapping[str, str]]) -> dict[str, str]:
     return dict(
         sorted(
             reduce(lambda common, other: dict(common.items() & other.items()), map(dict, label_sets)).items()

@@ -21,9 +21,9 @@ Labels = frozenset[tuple[str, str]]
 Vector = Mapping[Labels, float]
 """One value per combination of labels."""
 
-KEPT_S = 3_600
+RETENTION_S = 3_600
 """How long counter increases are retained. It equals the longest window of any rule."""
-GRAIN_S = 30
+RESOLUTION_S = 30
 """Increases within this interval are merged, so that memory use does not grow with the evaluation frequency."""
 
 
@@ -34,7 +34,7 @@ class MetricHistory:
     now: float = 0.0
     """The Unix timestamp of the last update."""
     _values: dict[str, dict[Labels, float]] = field(default_factory=dict)
-    _rises: dict[tuple[str, Labels], deque[tuple[float, float]]] = field(
+    _increases: dict[tuple[str, Labels], deque[tuple[float, float]]] = field(
         default_factory=lambda: defaultdict(deque)
     )
     """The time and amount of each counter's recent increases."""
@@ -48,36 +48,36 @@ class MetricHistory:
                 self._values[sample.name][labels] = sample.value
                 if family.type == "counter":
                     known = before.get(sample.name, {}).get(labels, sample.value)
-                    self._note((sample.name, labels), sample.value - known)
+                    self._record_increase((sample.name, labels), sample.value - known)
 
     def value(self, name: str) -> Vector:
         """Return a metric's value for each label set. The result is empty if the node does not have the metric."""
         return self._values.get(name, {})
 
-    def rise(self, name: str, window_s: int) -> Vector:
+    def increase(self, name: str, window_s: int) -> Vector:
         """Return each counter's increase over the last `window_s` seconds, which must not exceed `RETENTION_S`."""
         return {
             labels: sum(
-                amount for at, amount in self._rises.get((name, labels), ()) if at > self.now - window_s
+                amount for at, amount in self._increases.get((name, labels), ()) if at > self.now - window_s
             )
             for labels in self.value(name)
         }
 
-    def _note(self, series: tuple[str, Labels], amount: float) -> None:
+    def _record_increase(self, series: tuple[str, Labels], amount: float) -> None:
         if amount > 0:
-            increases = self._rises[series]
-            if increases and self.now - increases[-1][0] < GRAIN_S:
+            increases = self._increases[series]
+            if increases and self.now - increases[-1][0] < RESOLUTION_S:
                 at, accumulated = increases.pop()
                 increases.append((at, accumulated + amount))
             else:
                 increases.append((self.now, amount))
-        if series in self._rises:
-            increases = self._rises[series]
-            while increases and increases[0][0] <= self.now - KEPT_S:
+        if series in self._increases:
+            increases = self._increases[series]
+            while increases and increases[0][0] <= self.now - RETENTION_S:
                 increases.popleft()
 
 
-NOWHERE: Labels = frozenset()
+NO_LABELS: Labels = frozenset()
 
 ARITHMETIC: Mapping[str, Callable[[float, float], float]] = {"+": operator.add, "-": operator.sub}
 COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {"<": operator.lt, ">": operator.gt}
@@ -86,7 +86,7 @@ COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {"<": operator.lt, "
 class Expression(ABC):
     """A PromQL expression. Combine expressions with Python operators: `MetricSeries("a") - MetricSeries("b") > 20`."""
 
-    binds: ClassVar[int] = 4
+    precedence: ClassVar[int] = 4
     """The operator's precedence."""
     ignored: tuple[str, ...] = ()
     """Labels that are ignored when this expression is matched with the left-hand operand."""
@@ -96,25 +96,25 @@ class Expression(ABC):
         """Return the expression's current value for each label set."""
 
     def __add__(self, other: "Expression | float") -> "Expression":
-        return Calculated("+", self, _expression(other))
+        return Arithmetic("+", self, _to_expression(other))
 
     def __radd__(self, other: float) -> "Expression":
-        return Calculated("+", Constant(other), self)
+        return Arithmetic("+", Constant(other), self)
 
     def __sub__(self, other: "Expression | float") -> "Expression":
-        return Calculated("-", self, _expression(other))
+        return Arithmetic("-", self, _to_expression(other))
 
     def __lt__(self, other: "Expression | float") -> "Expression":
-        return Compared("<", self, _expression(other))
+        return ComparisonExpression("<", self, _to_expression(other))
 
     def __gt__(self, other: "Expression | float") -> "Expression":
-        return Compared(">", self, _expression(other))
+        return ComparisonExpression(">", self, _to_expression(other))
 
     def __and__(self, other: "Expression") -> "Expression":
-        return Both("and", self, other)
+        return And("and", self, other)
 
     def __or__(self, other: "Expression") -> "Expression":
-        return Either("or", self, other)
+        return Or("or", self, other)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,13 +126,13 @@ class MetricSeries(Expression):
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the metric's values whose labels match the selector."""
-        return self.among(metrics.value(self.name))
+        return self.select(metrics.value(self.name))
 
-    def among(self, values: Vector) -> Vector:
+    def select(self, values: Vector) -> Vector:
         """Return the entries of `values` whose labels match the selector."""
-        return {labels: value for labels, value in values.items() if self._is_meant(dict(labels))}
+        return {labels: value for labels, value in values.items() if self._matches(dict(labels))}
 
-    def _is_meant(self, labels: Mapping[str, str]) -> bool:
+    def _matches(self, labels: Mapping[str, str]) -> bool:
         return all(re.fullmatch(wanted, labels.get(name, "")) for name, wanted in self.where.items())
 
     def __str__(self) -> str:
@@ -148,14 +148,14 @@ class Increase(Expression):
     window_s: int
 
     def __post_init__(self) -> None:
-        if self.window_s > KEPT_S:
+        if self.window_s > RETENTION_S:
             raise ValueError(
-                f"window of {self.window_s} s is too long: counter increases are retained for only {KEPT_S} s"
+                f"window of {self.window_s} s is too long: counter increases are retained for only {RETENTION_S} s"
             )
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the exact increase. Unlike Prometheus, this does not extrapolate, because no samples are missing."""
-        return self.series.among(metrics.rise(self.series.name, self.window_s))
+        return self.series.select(metrics.increase(self.series.name, self.window_s))
 
     def __str__(self) -> str:
         return f"increase({self.series}[{prometheus_duration(self.window_s)}])"
@@ -169,7 +169,7 @@ class Constant(Expression):
 
     def evaluate(self, _: MetricHistory) -> Vector:
         """Return the constant as a value without labels."""
-        return {NOWHERE: self.value}
+        return {NO_LABELS: self.value}
 
     def __str__(self) -> str:
         return f"{self.value:g}"
@@ -181,7 +181,7 @@ class Now(Expression):
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the time of the last metrics update as a value without labels."""
-        return {NOWHERE: metrics.now}
+        return {NO_LABELS: metrics.now}
 
     def __str__(self) -> str:
         return "time()"
@@ -203,26 +203,27 @@ class Ignoring(Expression):
 
 
 @dataclass(frozen=True, slots=True)
-class _Joined(Expression):
-    sign: str
+class _BinaryExpression(Expression):
+    symbol: str
     left: Expression
     right: Expression
 
     def __str__(self) -> str:
         left, right = (
-            f"({side})" if side.binds < self.binds else str(side) for side in (self.left, self.right)
+            f"({side})" if side.precedence < self.precedence else str(side)
+            for side in (self.left, self.right)
         )
-        return f"{left} {self.sign} {right}"
+        return f"{left} {self.symbol} {right}"
 
     def pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
         """Return the left and right value for each label set that both operands have."""
         left, right = self.left.evaluate(metrics), self.right.evaluate(metrics)
         if isinstance(self.left, Constant | Now):
-            return {labels: (left[NOWHERE], value) for labels, value in right.items()}
+            return {labels: (left[NO_LABELS], value) for labels, value in right.items()}
         if isinstance(self.right, Constant | Now):
-            return {labels: (value, right[NOWHERE]) for labels, value in left.items()}
-        right_series = {_without(labels, self.right.ignored): value for labels, value in right.items()}
-        left_series = {_without(labels, self.right.ignored): value for labels, value in left.items()}
+            return {labels: (value, right[NO_LABELS]) for labels, value in left.items()}
+        right_series = {_drop_labels(labels, self.right.ignored): value for labels, value in right.items()}
+        left_series = {_drop_labels(labels, self.right.ignored): value for labels, value in left.items()}
         return {
             labels: (value, right_series[labels])
             for labels, value in left_series.items()
@@ -230,45 +231,47 @@ class _Joined(Expression):
         }
 
 
-class Calculated(_Joined):
+class Arithmetic(_BinaryExpression):
     """An addition or subtraction of two expressions."""
 
-    binds = 3
+    precedence = 3
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Apply the operator to each pair of matching values."""
-        compute = ARITHMETIC[self.sign]
+        compute = ARITHMETIC[self.symbol]
         return {labels: compute(*operands) for labels, operands in self.pairs(metrics).items()}
 
 
-class Compared(_Joined):
+class ComparisonExpression(_BinaryExpression):
     """A `<` or `>` comparison of two expressions."""
 
-    binds = 2
+    precedence = 2
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the left-hand values for which the comparison is true."""
-        holds = COMPARISONS[self.sign]
+        holds = COMPARISONS[self.symbol]
         return {labels: operands[0] for labels, operands in self.pairs(metrics).items() if holds(*operands)}
 
 
-class Both(_Joined):
+class And(_BinaryExpression):
     """PromQL's `and`: the intersection of two expressions."""
 
-    binds = 1
+    precedence = 1
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the left-hand values that have a matching series on the right."""
         ignored = self.right.ignored
-        right_series = {_without(labels, ignored) for labels in self.right.evaluate(metrics)}
+        right_series = {_drop_labels(labels, ignored) for labels in self.right.evaluate(metrics)}
         left = self.left.evaluate(metrics)
-        return {labels: value for labels, value in left.items() if _without(labels, ignored) in right_series}
+        return {
+            labels: value for labels, value in left.items() if _drop_labels(labels, ignored) in right_series
+        }
 
 
-class Either(_Joined):
+class Or(_BinaryExpression):
     """PromQL's `or`: the union of two expressions."""
 
-    binds = 0
+    precedence = 0
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the values of both operands. If both have a label set, the left-hand value wins."""
@@ -283,9 +286,9 @@ def prometheus_duration(seconds: float) -> str:
     return f"{seconds:g}s"
 
 
-def _expression(operand: Expression | float) -> Expression:
+def _to_expression(operand: Expression | float) -> Expression:
     return operand if isinstance(operand, Expression) else Constant(operand)
 
 
-def _without(labels: Labels, names: tuple[str, ...]) -> Labels:
+def _drop_labels(labels: Labels, names: tuple[str, ...]) -> Labels:
     return frozenset((name, value) for name, value in labels if name not in names)

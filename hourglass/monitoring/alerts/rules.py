@@ -47,7 +47,7 @@ def _on_any_node(name: str, condition: Callable[[MetricSeries], Expression]) -> 
     return agent | aggregator
 
 
-def _refused(node: str, reasons: str, window_s: int = 5 * MINUTE_S) -> Expression:
+def _has_recent_refusals(node: str, reasons: str, window_s: int = 5 * MINUTE_S) -> Expression:
     return Increase(MetricSeries(f"hourglass_{node}_refusals_total", {"reason": reasons}), window_s) > 0
 
 
@@ -243,7 +243,7 @@ RULES = (
     ),
     Rule(
         "HourglassBusFull",
-        _refused("agent", "bus_full") | _refused("aggregator", "bus_full"),
+        _has_recent_refusals("agent", "bus_full") | _has_recent_refusals("aggregator", "bus_full"),
         0,
         AlertSeverity.CRITICAL,
         "The message bus is out of storage and rejects messages from {{ $labels.instance }}.",
@@ -252,7 +252,7 @@ RULES = (
     ),
     Rule(
         "HourglassBusLags",
-        _refused("agent", "bus_.*") | _refused("aggregator", "bus_.*|inbox_full"),
+        _has_recent_refusals("agent", "bus_.*") | _has_recent_refusals("aggregator", "bus_.*|inbox_full"),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} is losing messages: {{ $labels.reason }}.",
@@ -280,7 +280,7 @@ RULES = (
     ),
     Rule(
         "HourglassWouldEquivocate",
-        _refused("agent", "would_equivocate", 10 * MINUTE_S),
+        _has_recent_refusals("agent", "would_equivocate", 10 * MINUTE_S),
         0,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} refused to sign a second result for the same slot (double-signing).",

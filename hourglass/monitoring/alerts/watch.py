@@ -15,7 +15,7 @@ import structlog
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_exponential
 
 from hourglass.errors import HourglassError, WebhookError
-from hourglass.monitoring.alerts.alert_group import AlertGroup, CauseOf, body
+from hourglass.monitoring.alerts.alert_group import AlertGroup, CauseOf, webhook_payload
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES, Rule
 from hourglass.monitoring.alerts.webhook import Webhook
@@ -23,17 +23,22 @@ from hourglass.monitoring.config import AlertsConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.reasons import Reason, reason_by_code
 
-LOOK_S = 5.0
+EVALUATION_INTERVAL_S = 5.0
 RETRY_S = 1.0
 RETRY_CEILING_S = 60.0
-READ_FROM_CHAIN = ("HourglassNodeNotReady", "HourglassBalanceLow", "HourglassChainLags", "HourglassEventsLag")
+RPC_BACKED_ALERTS = (
+    "HourglassNodeNotReady",
+    "HourglassBalanceLow",
+    "HourglassChainLags",
+    "HourglassEventsLag",
+)
 """Alerts whose inputs cost requests to the RPC endpoint."""
 
 log = structlog.get_logger(__name__)
 
 
 @asynccontextmanager
-async def telling_alerts(
+async def send_alerts(
     config: AlertsConfig | None,
     exposition: Exposition,
     node: Mapping[str, str],
@@ -47,22 +52,22 @@ async def telling_alerts(
     if config is None:
         yield
         return
-    groups = [AlertGroup(rule, node) for rule in rules_of(config)]
-    watch = AlertWatch(exposition, Webhook.from_config(config), groups, cause_of, reuse_of(config))
+    groups = [AlertGroup(rule, node) for rule in enabled_rules(config)]
+    watch = AlertWatch(exposition, Webhook.from_config(config), groups, cause_of, check_reuse_factor(config))
     async with asyncio.TaskGroup() as group:
         tasks = (
-            group.create_task(watch.look(), name="alerts"),
-            group.create_task(watch.tell(), name="webhook"),
+            group.create_task(watch.evaluate_forever(), name="alerts"),
+            group.create_task(watch.notify_forever(), name="webhook"),
         )
         try:
-            with exposition.lag.measured():
+            with exposition.lag.measuring():
                 yield
         finally:
             for task in tasks:
                 task.cancel()
 
 
-def rules_of(config: AlertsConfig) -> Iterable[Rule]:
+def enabled_rules(config: AlertsConfig) -> Iterable[Rule]:
     """Yield the rules that `config` does not disable, with their configured `after_s`."""
     for rule in RULES:
         after_s = config.after_s.get(rule.name, rule.after_s)
@@ -70,10 +75,10 @@ def rules_of(config: AlertsConfig) -> Iterable[Rule]:
             yield replace(rule, after_s=after_s)
 
 
-def reuse_of(config: AlertsConfig) -> float:
+def check_reuse_factor(config: AlertsConfig) -> float:
     """Return the `reuse` argument for `Readiness.failures`. Alerts that are set to fire sooner get fresher values."""
-    configured = {rule.name: rule.after_s for rule in rules_of(config)}
-    costly = (rule for rule in RULES if rule.name in READ_FROM_CHAIN and rule.name in configured)
+    configured = {rule.name: rule.after_s for rule in enabled_rules(config)}
+    costly = (rule for rule in RULES if rule.name in RPC_BACKED_ALERTS and rule.name in configured)
     return min([1.0, *(configured[rule.name] / rule.after_s for rule in costly if rule.after_s)])
 
 
@@ -86,26 +91,26 @@ class AlertWatch:
     groups: list[AlertGroup]
     cause_of: CauseOf
     reuse: float = 0.0
-    _numbers: MetricHistory = field(default_factory=MetricHistory)
-    _looked: asyncio.Event = field(default_factory=asyncio.Event)
-    _trouble: Reason | None = None
+    _metrics: MetricHistory = field(default_factory=MetricHistory)
+    _evaluated: asyncio.Event = field(default_factory=asyncio.Event)
+    _last_failure: Reason | None = None
     """The last logged reason for a webhook failure, kept so that the same failure is not logged repeatedly."""
 
-    async def look(self) -> None:
+    async def evaluate_forever(self) -> None:
         """Evaluate the rules periodically until cancelled."""
         while True:
             try:
-                await self._look()
+                await self._evaluate()
             except Exception:
                 # An error in alerts must not stop the node.
                 log.exception("alerts were not looked for")
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(EVALUATION_INTERVAL_S)
 
-    async def _look(self) -> None:
+    async def _evaluate(self) -> None:
         failures = await self.exposition.readiness.failures(self.reuse)
         families = await self.exposition.families(failures)
         # Correct for a fast local clock, which has its own alert and must not make blocks appear stale.
-        self._numbers.update(families, time.time() - max(0.0, self.exposition.surroundings.bus.clock_ahead_s))
+        self._metrics.update(families, time.time() - max(0.0, self.exposition.dependencies.bus.clock_ahead_s))
 
         def cause_of(label: str, value: str) -> HourglassError | None:
             match label:
@@ -118,46 +123,48 @@ class AlertWatch:
                     return self.cause_of(label, value)
 
         for group in self.groups:
-            group.look(self._numbers, cause_of)
-        self._looked.set()
+            group.evaluate(self._metrics, cause_of)
+        self._evaluated.set()
 
-    async def tell(self) -> None:
+    async def notify_forever(self) -> None:
         """Send due notifications after each evaluation, retrying with backoff, until cancelled."""
         retrying = AsyncRetrying(
             retry=retry_if_exception_type(WebhookError),
             wait=wait_exponential(RETRY_S, RETRY_CEILING_S),
-            before_sleep=self._say_why,
+            before_sleep=self._log_failure,
         )
         while True:
-            await self._looked.wait()
-            self._looked.clear()
+            await self._evaluated.wait()
+            self._evaluated.clear()
             try:
-                await retrying(self._tell)
+                await retrying(self._send_notifications)
             except Exception:
                 log.exception("alerts could not be sent")
 
-    async def _tell(self) -> None:
+    async def _send_notifications(self) -> None:
         """Send all due notifications, even if some fail. Raises the last `WebhookError`."""
         last_error: WebhookError | None = None
         for group in self.groups:
-            notice = group.offer(time.time())
+            notice = group.next_notification(time.time())
             if notice is None:
                 continue
             try:
-                await self.webhook.post(body(notice))
+                await self.webhook.post(webhook_payload(notice))
             except WebhookError as error:
                 last_error = error
                 continue
-            group.told(notice, time.time())
-            log.info("alerts sent", alert=group.rule.name, firing=len(notice.firing), over=len(notice.over))
+            group.acknowledge(notice, time.time())
+            log.info(
+                "alerts sent", alert=group.rule.name, firing=len(notice.firing), over=len(notice.resolved)
+            )
         if last_error is not None:
             raise last_error
-        self._trouble = None
+        self._last_failure = None
 
-    def _say_why(self, state: RetryCallState) -> None:
+    def _log_failure(self, state: RetryCallState) -> None:
         error = state.outcome.exception() if state.outcome is not None else None
-        if isinstance(error, WebhookError) and error.reason is not self._trouble:
-            self._trouble = error.reason
+        if isinstance(error, WebhookError) and error.reason is not self._last_failure:
+            self._last_failure = error.reason
             log.warning(
                 error.reason.summary,
                 reason=error.reason.code,

@@ -11,10 +11,10 @@ from hourglass.chain.endpoints.urls import masked
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_open
+from hourglass.secrets.files import read_plaintext_secret
 from hourglass.secrets.redaction import redact_json
 
-ANSWER_S = 10.0
+REQUEST_TIMEOUT_S = 10.0
 TOO_MANY_REQUESTS = 429
 
 
@@ -28,7 +28,7 @@ class Webhook:
     @classmethod
     def from_config(cls, config: AlertsConfig) -> "Webhook":
         """Create a client without connecting. Raises `ConfigError(KEY_UNUSABLE)` if the token file is invalid."""
-        return cls(config.url, {} if config.token_file is None else _bearer(config.token_file))
+        return cls(config.url, {} if config.token_file is None else _read_auth_header(config.token_file))
 
     @property
     def host(self) -> str:
@@ -37,11 +37,11 @@ class Webhook:
 
     async def post(self, body: dict[str, Any]) -> None:
         """Post a notification and wait for the response. Raises `WebhookError` unless the status is 2xx."""
-        timeout = aiohttp.ClientTimeout(total=ANSWER_S)
+        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_S)
         try:
             async with (
                 aiohttp.ClientSession(
-                    timeout=timeout, headers=self._headers, json_serialize=_serialized
+                    timeout=timeout, headers=self._headers, json_serialize=_to_redacted_json
                 ) as session,
                 # Do not follow redirects, which could send the token to another server.
                 session.post(self.url, json=body, allow_redirects=False) as response,
@@ -59,12 +59,12 @@ class Webhook:
         return WebhookError(reason, f"{self.host}: {problem}.")
 
 
-def _serialized(body: object) -> str:
+def _to_redacted_json(body: object) -> str:
     return redact_json(json.dumps(body))
 
 
-def _bearer(file: Path) -> dict[str, str]:
-    token = read_open(file)
+def _read_auth_header(file: Path) -> dict[str, str]:
+    token = read_plaintext_secret(file)
     if not token or not token.isascii() or not token.isprintable():
         raise ConfigError(
             Reason.KEY_UNUSABLE,

@@ -12,14 +12,21 @@ from dataclasses import dataclass, field
 from random import Random
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, Subjects, matches_any
+from hourglass.bus.port import (
+    ConsumerState,
+    MetadataProvider,
+    StoredMessage,
+    StreamSpec,
+    SubjectFilter,
+    matches_any,
+)
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 ACK_WAIT_S = 30.0
 """Redelivery after this time without an acknowledgement, as with the real consumers."""
 RECONNECT_S = 0.05
-BATCH = 256
+MAX_IN_FLIGHT = 256
 """The maximum number of in-flight deliveries to one consumer, like the batch size of a NATS pull request."""
 
 
@@ -42,22 +49,22 @@ class Link:
     Each direction can fail independently, and delayed messages may arrive out of order.
     """
 
-    sends: bool = True
+    can_send: bool = True
     """Whether the node's messages reach the hub."""
-    hears: bool = True
+    can_receive: bool = True
     """Whether the hub's messages, including publish acknowledgements, reach the node."""
     delay_s: tuple[float, float] = (0.0, 0.0)
     """Shortest and longest delay of a delivery."""
 
 
 @dataclass(slots=True)
-class _Stored:
+class _StoredMessage:
     subject: str
     data: bytes
     traceparent: str | None
     at: float
     """The event loop time at which the message was stored."""
-    tried: set[str] = field(default_factory=set)
+    delivered_to: set[str] = field(default_factory=set)
     """The names of the durable consumers to which this message has been delivered."""
 
 
@@ -68,7 +75,7 @@ class _Durable:
     """The event loop time at which the consumer was created."""
     last: float | None = None
     """When the consumer last took a message."""
-    notes: Notes = dict
+    notes: MetadataProvider = dict
     listeners: set[object] = field(default_factory=set)
     """One marker for each connection that waits for messages."""
     next: int = 0
@@ -80,12 +87,12 @@ class _Durable:
 class _Stream:
     spec: StreamSpec
     since: float
-    messages: list[_Stored] = field(default_factory=list)
+    messages: list[_StoredMessage] = field(default_factory=list)
     durables: dict[str, _Durable] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _Waiter:
     """A consumer that waits for messages."""
 
     stream: str
@@ -103,7 +110,7 @@ class MemoryHub:
     """Simulates a full disk: the hub rejects new messages."""
     streams: dict[str, _Stream] = field(default_factory=dict)
     _up: bool = True
-    _waiting: dict[_Waiting, None] = field(default_factory=dict)
+    _waiting: dict[_Waiter, None] = field(default_factory=dict)
 
     @property
     def up(self) -> bool:
@@ -139,7 +146,7 @@ class MemoryHub:
         """Store one message, if the stream still exists."""
         if stream in self.streams:
             now = asyncio.get_running_loop().time()
-            self.streams[stream].messages.append(_Stored(subject, data, traceparent, now))
+            self.streams[stream].messages.append(_StoredMessage(subject, data, traceparent, now))
             for waiter in self._waiting:
                 if waiter.stream == stream and matches_any(waiter.subjects, subject):
                     waiter.woken.set()
@@ -149,9 +156,9 @@ class MemoryHub:
         for waiter in self._waiting:
             waiter.woken.set()
 
-    async def changed(self, stream: str, subjects: tuple[str, ...], timeout_s: float | None) -> None:
+    async def wait_for_change(self, stream: str, subjects: tuple[str, ...], timeout_s: float | None) -> None:
         """Wait for a message on these subjects, another relevant change, or the timeout."""
-        waiting = _Waiting(stream, subjects)
+        waiting = _Waiter(stream, subjects)
         self._waiting[waiting] = None
         try:
             async with asyncio.timeout(timeout_s):
@@ -171,14 +178,14 @@ class MemoryDelivery:
     redelivered: bool
     traceparent: str | None
     _durable: _Durable
-    _place: int
+    _position: int
     _link: Link
     backlog_age_s: float = 0.0
 
     async def ack(self) -> None:
         """Acknowledge the message. The hub redelivers it if the link loses the acknowledgement."""
-        if self._link.sends:
-            self._durable.unacknowledged.pop(self._place, None)
+        if self._link.can_send:
+            self._durable.unacknowledged.pop(self._position, None)
 
 
 @dataclass(slots=True)
@@ -194,7 +201,7 @@ class MemoryBus:
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
         """Create or update these streams, and remember them."""
         self._streams.update({stream.name: stream for stream in streams})
-        await self._until(self._is_linked)
+        await self._wait_until(self._is_linked)
         self._make_streams()
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
@@ -205,7 +212,7 @@ class MemoryBus:
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
         """Publish a message and wait for the stream's acknowledgement. Raises BusError on failure."""
-        await self._until(lambda: self.hub.up and self.link.sends and not self.hub.full)
+        await self._wait_until(lambda: self.hub.up and self.link.can_send and not self.hub.full)
         self._make_streams()
         stream = next((s for s in self.hub.streams.values() if matches_any(s.spec.subjects, subject)), None)
         if stream is None:
@@ -213,27 +220,27 @@ class MemoryBus:
         if len(data) > stream.spec.max_message_bytes:
             raise BusError(Reason.OVERSIZED, f"{len(data)} bytes on {subject}.")
         self._store(stream, subject, data, traceparent)
-        await self._until(lambda: self.link.hears)
+        await self._wait_until(lambda: self.link.can_receive)
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
         """Yield the stream's stored messages on the given subjects, oldest first."""
-        await self._until(self._is_linked)
+        await self._wait_until(self._is_linked)
         stored_stream = self.hub.streams.get(stream)
         for message in () if stored_stream is None else tuple(stored_stream.messages):
             if matches_any(subjects, message.subject):
                 yield StoredMessage(message.subject, message.data, message.at)
 
-    async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
+    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
         """Return the state of a node's durable consumer, or None if the consumer does not exist."""
-        await self._until(self._is_linked)
+        await self._wait_until(self._is_linked)
         found = self.hub.durable(stream, durable)
         if found is None:
             return None
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
-    async def remembers_since(self, stream: str) -> float | None:
+    async def history_complete_since(self, stream: str) -> float | None:
         """Return the stream's creation time. The fake never evicts messages, so its history starts at that time."""
-        await self._until(self._is_linked)
+        await self._wait_until(self._is_linked)
         stored_stream = self.hub.streams.get(stream)
         return None if stored_stream is None else stored_stream.since
 
@@ -255,8 +262,8 @@ class MemoryBus:
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes = dict,
-        only: Subjects = lambda _: (),
+        notes: MetadataProvider = dict,
+        only: SubjectFilter = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[MemoryDelivery]]:
         """Subscribe a durable consumer to the given subjects, and yield an iterator of deliveries."""
         subscription = object()
@@ -270,15 +277,15 @@ class MemoryBus:
             if (found := self.hub.durable(stream, durable)) is not None:
                 found.listeners.discard(subscription)
 
-    async def listeners(
-        self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
+    async def count_listeners(
+        self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
         """Return the number of connections that are currently subscribed to a durable consumer."""
-        await self._until(self._is_linked)
+        await self._wait_until(self._is_linked)
         found = self.hub.durable(stream, durable)
         return 0 if found is None else len(found.listeners)
 
-    async def certified_until(self) -> float | None:
+    async def certificate_expiry(self) -> float | None:
         """Return None, since the fake bus has no TLS certificate that could expire."""
         return None
 
@@ -287,15 +294,15 @@ class MemoryBus:
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes,
-        only: Subjects,
+        notes: MetadataProvider,
+        only: SubjectFilter,
         subscription: object,
     ) -> AsyncGenerator[MemoryDelivery, None]:
         loop = asyncio.get_running_loop()
         arriving: list[tuple[float, int, MemoryDelivery]] = []
         connected_at: float | None = None
         while True:
-            if not (self.hub.up and self.link.hears):
+            if not (self.hub.up and self.link.can_receive):
                 connected_at = None
             else:
                 connected_at = loop.time() if connected_at is None else connected_at
@@ -305,8 +312,8 @@ class MemoryBus:
                 waiting = len(stored_stream.messages) - consumer.next
                 consumer.subjects, consumer.notes = only(waiting) or subjects, notes
                 consumer.listeners.add(subscription)
-                while len(arriving) < BATCH and (
-                    delivery := self._next(stored_stream, durable, consumer, connected_at)
+                while len(arriving) < MAX_IN_FLIGHT and (
+                    delivery := self._next_delivery(stored_stream, durable, consumer, connected_at)
                 ):
                     due = loop.time() + self.hub.random.uniform(*self.link.delay_s)
                     arriving.append((due, len(arriving), delivery))
@@ -317,7 +324,7 @@ class MemoryBus:
             due = min((arrival[0] for arrival in arriving), default=float("inf"))
             await self._wait(stream, durable, subjects, due)
 
-    def _next(
+    def _next_delivery(
         self, stream: _Stream, durable: str, consumer: _Durable, connected_at: float
     ) -> MemoryDelivery | None:
         now = asyncio.get_running_loop().time()
@@ -331,8 +338,8 @@ class MemoryBus:
         consumer.unacknowledged[position] = now + ACK_WAIT_S
         consumer.last = now
         message = stream.messages[position]
-        is_redelivery = durable in message.tried
-        message.tried.add(durable)
+        is_redelivery = durable in message.delivered_to
+        message.delivered_to.add(durable)
         age_s = max(0.0, connected_at - message.at)
         return MemoryDelivery(
             message.subject,
@@ -353,15 +360,15 @@ class MemoryBus:
         )
         at = min(due, redelivery_at)
         timeout_s = None if at == float("inf") else max(0.0, at - asyncio.get_running_loop().time())
-        if not self.link.hears or not self.hub.up:
+        if not self.link.can_receive or not self.hub.up:
             # Links are repaired without a notification, so poll.
             timeout_s = RECONNECT_S
-        await self.hub.changed(stream, subjects, timeout_s)
+        await self.hub.wait_for_change(stream, subjects, timeout_s)
 
     def _is_linked(self) -> bool:
-        return self.hub.up and self.link.sends and self.link.hears
+        return self.hub.up and self.link.can_send and self.link.can_receive
 
-    async def _until(self, predicate: Callable[[], bool]) -> None:
+    async def _wait_until(self, predicate: Callable[[], bool]) -> None:
         try:
             async with asyncio.timeout(self.publish_timeout_s):
                 while not predicate():

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
-from agent.journal.port import KEPT_TICKS, JournalEntry, PastAttempt
+from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import ChainTime, Digest, Round, Tick
 from messages.types import Attestation, Observation
@@ -18,8 +18,8 @@ class MemoryJournal:
     _observations: dict[ObservationSlot, Observation] = field(default_factory=dict)
     watermark: ChainTime = ChainTime(0)
     alive: ChainTime | None = None
-    _past: frozenset[PastAttempt] = frozenset()
-    _latest_ticks: dict[PastAttempt, Tick] = field(default_factory=dict)
+    _past: frozenset[PrunedAttempt] = frozenset()
+    _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
 
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
@@ -33,7 +33,7 @@ class MemoryJournal:
             dict(self._latest_ticks),
         )
 
-    def may_have(self, slot: ObservationSlot | Slot) -> bool:
+    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if the journal may hold an attestation or an observation for the slot."""
         slot = slot.observation_slot if isinstance(slot, Slot) else slot
         return slot in self._attestations or slot in self._observations
@@ -51,9 +51,9 @@ class MemoryJournal:
         """Return the journal entry for exactly this slot and round, or None if nothing was signed."""
         return self._attestations.get(slot.observation_slot, {}).get(slot.round)
 
-    def is_past(self, slot: ObservationSlot | Slot) -> bool:
+    def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if signatures for the slot may have been pruned, by this journal or by an imported journal."""
-        if slot.tick and self._latest_ticks.get(_attempt(slot), 0) >= slot.tick + KEPT_TICKS:
+        if slot.tick and self._latest_ticks.get(_attempt(slot), 0) >= slot.tick + RETAINED_TICKS:
             return True
         return (slot.execution_id, slot.phase_index, slot.attempt) in self._past
 
@@ -73,8 +73,8 @@ class MemoryJournal:
         observed = slot.observation_slot if isinstance(slot, Slot) else slot
         attempt = _attempt(slot)
         self._latest_ticks[attempt] = max(slot.tick, self._latest_ticks.get(attempt, Tick(0)))
-        if slot.tick > KEPT_TICKS:
-            old = observed.at_tick(Tick(slot.tick - KEPT_TICKS))
+        if slot.tick > RETAINED_TICKS:
+            old = observed.at_tick(Tick(slot.tick - RETAINED_TICKS))
             self._attestations.pop(old, None)
             self._observations.pop(old, None)
 
@@ -83,7 +83,7 @@ class MemoryJournal:
         self.alive = ChainTime(max(self.alive or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 
-    def one_commit(self) -> AbstractContextManager[None]:
+    def transaction(self) -> AbstractContextManager[None]:
         """Return a no-op transaction context, since in-memory writes take effect immediately."""
         return nullcontext()
 
@@ -93,7 +93,7 @@ class MemoryJournal:
         observations: Iterable[Observation],
         alive: ChainTime,
         watermark: ChainTime,
-        past: Iterable[PastAttempt] = (),
+        past: Iterable[PrunedAttempt] = (),
     ) -> None:
         """Import another journal's records. Existing entries take precedence."""
         for entry in entries:
@@ -104,5 +104,5 @@ class MemoryJournal:
         self.record_time(alive, watermark)
 
 
-def _attempt(slot: ObservationSlot | Slot) -> PastAttempt:
+def _attempt(slot: ObservationSlot | Slot) -> PrunedAttempt:
     return slot.execution_id, slot.phase_index, slot.attempt

@@ -8,9 +8,9 @@ import ast
 import inspect
 from collections.abc import Iterator, Mapping
 
-from hourglass.workflow.code_review.names import Meaning, Names
+from hourglass.workflow.code_review.names import NameResolver, ResolvedName
 
-MAY_AWAIT = (
+AWAITING_PARENT_NODES = (
     ast.Await,
     ast.Call,
     ast.Return,
@@ -19,7 +19,7 @@ MAY_AWAIT = (
 )
 """Parent node types through which a coroutine may still be awaited."""
 
-AWAIT_NOTHING = (
+NON_AWAITING_MODULES = (
     "builtins.",
     "decimal.",
     "fractions.",
@@ -30,9 +30,9 @@ AWAIT_NOTHING = (
     "struct.",
 )
 """Modules whose functions expect plain values and never await a coroutine argument."""
-STORING = ("builtins.dict.", "builtins.list.", "builtins.set.")
+CONTAINER_METHOD_PREFIXES = ("builtins.dict.", "builtins.list.", "builtins.set.")
 """Container methods such as `list.append`, which store a coroutine that may be awaited later."""
-COLLECTING = frozenset(
+PASS_THROUGH_BUILTINS = frozenset(
     f"builtins.{name}"
     for name in ("dict", "enumerate", "iter", "list", "next", "reversed", "set", "tuple", "zip")
 )
@@ -42,58 +42,65 @@ AWAITABLE = ("Awaitable", "Coroutine", "Future", "Task")
 Parents = Mapping[ast.AST, ast.AST]
 
 
-def not_awaited(function: ast.AST, names: Names) -> Iterator[ast.expr]:
+def find_unawaited_calls(function: ast.AST, names: NameResolver) -> Iterator[ast.expr]:
     """Yield the calls in `function` whose coroutine is never awaited."""
     parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
     for node in ast.walk(function):
-        if not isinstance(node, ast.Call) or not _is_coroutine(names.meaning(node.func)):
+        if not isinstance(node, ast.Call) or not _is_coroutine(names.resolve(node.func)):
             continue
-        if _is_lost(node, parents, names):
+        if _is_never_awaited(node, parents, names):
             yield node
 
 
-def _is_coroutine(called: Meaning) -> bool:
+def _is_coroutine(called: ResolvedName) -> bool:
     return inspect.iscoroutinefunction(called.value) or called.text == "asyncio.gather"
 
 
-def _is_lost(node: ast.expr, parents: Parents, names: Names) -> bool:
+def _is_never_awaited(node: ast.expr, parents: Parents, names: NameResolver) -> bool:
     match parents.get(node):
         case ast.Assign(targets=[ast.Name(id=name)]):
-            return all(_is_lost(use, parents, names) for use in _uses(name, parents))
+            return all(_is_never_awaited(use, parents, names) for use in _variable_reads(name, parents))
         case ast.Return() as returned:
-            return isinstance(_function_around(returned, parents), ast.AsyncFunctionDef)
+            return isinstance(_enclosing_function(returned, parents), ast.AsyncFunctionDef)
         case ast.Call(func=called) if called is not node:
-            return _needs_values(names.meaning(called))
+            return _expects_plain_values(names.resolve(called))
         case ast.IfExp(test=test) as choice if test is not node:
-            return _is_lost(choice, parents, names)
+            return _is_never_awaited(choice, parents, names)
         case ast.GeneratorExp() | ast.ListComp() | ast.SetComp() | ast.DictComp() as collection:
-            return _is_collection_lost(collection, parents, names)
+            return _is_collection_never_awaited(collection, parents, names)
         case ast.Dict() | ast.List() | ast.Set() | ast.Tuple() as collection:
-            return _is_result(collection, parents)
+            return _is_returned_unawaited(collection, parents)
         case parent:
-            return parent is not None and not isinstance(parent, (*MAY_AWAIT, ast.Lambda, ast.NamedExpr))
+            return parent is not None and not isinstance(
+                parent, (*AWAITING_PARENT_NODES, ast.Lambda, ast.NamedExpr)
+            )
 
 
-def _is_collection_lost(collection: ast.expr, parents: Parents, names: Names) -> bool:
+def _is_collection_never_awaited(collection: ast.expr, parents: Parents, names: NameResolver) -> bool:
     """Return True if a comprehension's coroutines are discarded, returned unawaited, or used as plain values."""
     match parents.get(collection):
         case ast.Expr():
             return True
         case ast.Assign(targets=[ast.Name(id=name)]):
-            return all(_is_collection_lost(use, parents, names) for use in _uses(name, parents))
-        case ast.Call(func=called) as call if names.meaning(called).names & COLLECTING:
-            return _is_collection_lost(call, parents, names)
+            return all(
+                _is_collection_never_awaited(use, parents, names) for use in _variable_reads(name, parents)
+            )
+        case ast.Call(func=called) as call if names.resolve(called).names & PASS_THROUGH_BUILTINS:
+            return _is_collection_never_awaited(call, parents, names)
         case ast.Call(func=called):
-            return _needs_values(names.meaning(called))
+            return _expects_plain_values(names.resolve(called))
         case _:
-            return _is_result(collection, parents)
+            return _is_returned_unawaited(collection, parents)
 
 
-def _needs_values(called: Meaning) -> bool:
-    return any(name.startswith(AWAIT_NOTHING) and not name.startswith(STORING) for name in called.names)
+def _expects_plain_values(called: ResolvedName) -> bool:
+    return any(
+        name.startswith(NON_AWAITING_MODULES) and not name.startswith(CONTAINER_METHOD_PREFIXES)
+        for name in called.names
+    )
 
 
-def _uses(name: str, parents: Parents) -> Iterator[ast.Name]:
+def _variable_reads(name: str, parents: Parents) -> Iterator[ast.Name]:
     return (
         node
         for node in parents
@@ -101,9 +108,9 @@ def _uses(name: str, parents: Parents) -> Iterator[ast.Name]:
     )
 
 
-def _is_result(collection: ast.expr, parents: Parents) -> bool:
+def _is_returned_unawaited(collection: ast.expr, parents: Parents) -> bool:
     """Return True if an async function returns this collection and its annotation declares no awaitable type."""
-    function = _function_around(collection, parents)
+    function = _enclosing_function(collection, parents)
     if not isinstance(parents.get(collection), ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
         return False
     return function.returns is not None and not any(
@@ -111,7 +118,7 @@ def _is_result(collection: ast.expr, parents: Parents) -> bool:
     )
 
 
-def _function_around(node: ast.AST, parents: Parents) -> ast.AST | None:
+def _enclosing_function(node: ast.AST, parents: Parents) -> ast.AST | None:
     ancestor = parents.get(node)
     while ancestor is not None and not isinstance(
         ancestor, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
@@ -120,18 +127,18 @@ def _function_around(node: ast.AST, parents: Parents) -> ast.AST | None:
     return ancestor
 
 
-ORDERLESS = frozenset(
+ORDER_INDEPENDENT_BUILTINS = frozenset(
     f"builtins.{name}"
     for name in ("all", "any", "bool", "frozenset", "len", "max", "min", "set", "sorted", "sum")
 )
 """Built-in functions whose result does not depend on the iteration order of their argument."""
-ORDERED = frozenset(
+ORDER_DEPENDENT_BUILTINS = frozenset(
     f"builtins.{name}" for name in ("enumerate", "iter", "list", "next", "tuple", "zip", "map")
 )
-GIVE_SETS = ("copy", "difference", "intersection", "symmetric_difference", "union")
+SET_RETURNING_METHODS = ("copy", "difference", "intersection", "symmetric_difference", "union")
 
 
-def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
+def find_order_dependent_sets(function: ast.AST, names: NameResolver) -> Iterator[ast.expr]:
     """Yield the set expressions in `function` whose iteration order can affect the result."""
     local = _local_sets(function, names)
 
@@ -141,7 +148,7 @@ def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
     order_independent = {
         id(argument)
         for node in ast.walk(function)
-        if isinstance(node, ast.Call) and names.meaning(node.func).names & ORDERLESS
+        if isinstance(node, ast.Call) and names.resolve(node.func).names & ORDER_INDEPENDENT_BUILTINS
         for argument in node.args
     }
     for node in ast.walk(function):
@@ -157,14 +164,15 @@ def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
             case ast.Call(func=ast.Attribute(attr="join"), args=[source]) if is_set(source):
                 yield source
             case ast.Call(args=arguments) if (
-                id(node) not in order_independent and names.meaning(node.func).names & ORDERED
+                id(node) not in order_independent
+                and names.resolve(node.func).names & ORDER_DEPENDENT_BUILTINS
             ):
                 yield from (argument for argument in arguments if is_set(argument))
             case ast.Starred(value=source) if is_set(source):
                 yield source
 
 
-def _local_sets(function: ast.AST, names: Names) -> frozenset[str]:
+def _local_sets(function: ast.AST, names: NameResolver) -> frozenset[str]:
     """Return the local variables that are only ever assigned sets."""
     sets: set[str] = set()
     others: set[str] = set()
@@ -180,7 +188,7 @@ def _local_sets(function: ast.AST, names: Names) -> frozenset[str]:
     return frozenset(sets - others)
 
 
-def _is_set(node: ast.expr, names: Names, local: frozenset[str]) -> bool:
+def _is_set(node: ast.expr, names: NameResolver, local: frozenset[str]) -> bool:
     match node:
         case ast.Set() | ast.SetComp():
             return True
@@ -188,7 +196,7 @@ def _is_set(node: ast.expr, names: Names, local: frozenset[str]) -> bool:
             return True
         case ast.BinOp(left=left, op=ast.BitOr() | ast.BitAnd() | ast.BitXor() | ast.Sub(), right=right):
             return _is_set(left, names, local) or _is_set(right, names, local)
-        case ast.Call(func=ast.Attribute(value=owner, attr=method)) if method in GIVE_SETS:
+        case ast.Call(func=ast.Attribute(value=owner, attr=method)) if method in SET_RETURNING_METHODS:
             return _is_set(owner, names, local)
-    meaning = names.meaning(node)
+    meaning = names.resolve(node)
     return meaning.is_instance and meaning.value in (set, frozenset)

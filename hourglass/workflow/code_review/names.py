@@ -15,12 +15,12 @@ from types import FunctionType, ModuleType
 from typing import Any, get_type_hints
 
 NOTHING = object()
-OFFERED_BY = {"io": "builtins", "_io": "builtins", "posix": "os"}
+PUBLIC_MODULE_NAMES = {"io": "builtins", "_io": "builtins", "posix": "os"}
 """Maps implementation modules to the public modules that export their functions."""
 
 
 @dataclass(frozen=True, slots=True)
-class Meaning:
+class ResolvedName:
     """The result of statically resolving an expression."""
 
     text: str
@@ -32,53 +32,57 @@ class Meaning:
     @property
     def names(self) -> frozenset[str]:
         """The qualified names to match rules against: the path used in the source, and the name at the definition."""
-        return frozenset({self.text, "" if self.value is NOTHING else _name_of(self.value)} - {""})
+        return frozenset({self.text, "" if self.value is NOTHING else _qualified_name(self.value)} - {""})
 
-    def in_python(self) -> FunctionType | None:
+    def python_function(self) -> FunctionType | None:
         """Return the underlying function if it is implemented in Python, otherwise None."""
         resolved = inspect.unwrap(self.value) if callable(self.value) and not self.is_instance else None
         resolved = getattr(resolved, "__func__", resolved)
         return resolved if isinstance(resolved, FunctionType) else None
 
 
-UNKNOWN = Meaning("")
+UNKNOWN = ResolvedName("")
 
 
 @dataclass(slots=True)
-class Names:
+class NameResolver:
     """Resolves names within the scope of one function."""
 
     function: FunctionType
     node: ast.AST
-    _own: dict[str, Meaning] = field(init=False)
+    _locals: dict[str, ResolvedName] = field(init=False)
     """The function's local names and what they resolve to."""
-    _given: dict[str, ast.expr] = field(init=False)
+    _pending_assignments: dict[str, ast.expr] = field(init=False)
     """The expressions of locals that are assigned exactly once and have not been resolved yet."""
 
     def __post_init__(self) -> None:
-        stored = Counter(_stored(self.node))
-        self._own = dict.fromkeys(stored, UNKNOWN) | dict(_imported(self.node))
-        self._given = {name: value for name, value in _given(self.node) if stored[name] == 1}
+        stored = Counter(_assigned_names(self.node))
+        self._locals = dict.fromkeys(stored, UNKNOWN) | dict(_local_imports(self.node))
+        self._pending_assignments = {
+            name: value for name, value in _assignments(self.node) if stored[name] == 1
+        }
         for argument in _arguments(self.node):
-            resolved = UNKNOWN if argument.annotation is None else self._annotated(argument.annotation)
-            self._own[argument.arg] = resolved
-            self._given.pop(argument.arg, None)
+            resolved = (
+                UNKNOWN if argument.annotation is None else self._resolve_annotation(argument.annotation)
+            )
+            self._locals[argument.arg] = resolved
+            self._pending_assignments.pop(argument.arg, None)
 
-    def meaning(self, expression: ast.AST) -> Meaning:
+    def resolve(self, expression: ast.AST) -> ResolvedName:
         """Resolve a name, an attribute access, or a call to a class or to a function with a return annotation."""
         match expression:
             case ast.Name(id=name):
-                if name in self._given:
+                if name in self._pending_assignments:
                     # Pop the entry first to avoid infinite recursion: the assigned expression may refer to the same
                     # name.
-                    self._own[name] = self.meaning(self._given.pop(name))
-                return self._own[name] if name in self._own else self._outer(name)
+                    self._locals[name] = self.resolve(self._pending_assignments.pop(name))
+                return self._locals[name] if name in self._locals else self._resolve_nonlocal(name)
             case ast.Attribute(value=owner, attr=name):
-                return _attribute(self.meaning(owner), name)
+                return _resolve_attribute(self.resolve(owner), name)
             case ast.Call(func=called):
-                return _result(self.meaning(called))
+                return _resolve_call_result(self.resolve(called))
             case ast.Await(value=awaited):
-                return self.meaning(awaited)
+                return self.resolve(awaited)
         return UNKNOWN
 
     def value(self, expression: ast.AST) -> object:
@@ -86,31 +90,35 @@ class Names:
         match expression:
             case ast.Constant(value=value):
                 return value
-            case ast.Name(id=name) if name not in self._own:
+            case ast.Name(id=name) if name not in self._locals:
                 return self.function.__globals__.get(name, NOTHING)
         return NOTHING
 
-    def knows(self, name: str) -> bool:
+    def is_defined(self, name: str) -> bool:
         """Return True if the name is defined as a local, closure variable, global or builtin."""
         return (
-            name in self._own
+            name in self._locals
             or name in self.function.__code__.co_freevars
             or name in self.function.__globals__
             or hasattr(builtins, name)
         )
 
-    def _outer(self, name: str) -> Meaning:
+    def _resolve_nonlocal(self, name: str) -> ResolvedName:
         code, cells = self.function.__code__, self.function.__closure__ or ()
         if name in code.co_freevars:
             try:
-                return _known(name, cells[code.co_freevars.index(name)].cell_contents)
+                return _resolve_value(name, cells[code.co_freevars.index(name)].cell_contents)
             except ValueError:  # the variable has no value yet
                 return UNKNOWN
         if name in self.function.__globals__:
-            return _known(name, self.function.__globals__[name])
-        return _known(f"builtins.{name}", getattr(builtins, name)) if hasattr(builtins, name) else UNKNOWN
+            return _resolve_value(name, self.function.__globals__[name])
+        return (
+            _resolve_value(f"builtins.{name}", getattr(builtins, name))
+            if hasattr(builtins, name)
+            else UNKNOWN
+        )
 
-    def _annotated(self, annotation: ast.expr) -> Meaning:
+    def _resolve_annotation(self, annotation: ast.expr) -> ResolvedName:
         if isinstance(annotation, ast.Constant) and isinstance(annotation.value, str):
             try:
                 annotation = ast.parse(annotation.value, mode="eval").body
@@ -118,43 +126,45 @@ class Names:
                 return UNKNOWN
         if isinstance(annotation, ast.Subscript):
             annotation = annotation.value
-        resolved = self.meaning(annotation)
-        return Meaning(resolved.text, resolved.value, True) if isinstance(resolved.value, type) else UNKNOWN
+        resolved = self.resolve(annotation)
+        return (
+            ResolvedName(resolved.text, resolved.value, True) if isinstance(resolved.value, type) else UNKNOWN
+        )
 
 
-def _known(name: str, value: object) -> Meaning:
+def _resolve_value(name: str, value: object) -> ResolvedName:
     if isinstance(value, ModuleType):
-        return Meaning(value.__name__, value)
+        return ResolvedName(value.__name__, value)
     if isinstance(value, type) or callable(value):
-        return Meaning(_name_of(value) or name, value)
-    return Meaning(_name_of(type(value)), type(value), True)
+        return ResolvedName(_qualified_name(value) or name, value)
+    return ResolvedName(_qualified_name(type(value)), type(value), True)
 
 
-def _attribute(owner: Meaning, name: str) -> Meaning:
+def _resolve_attribute(owner: ResolvedName, name: str) -> ResolvedName:
     if not owner.text:
         return UNKNOWN
     text = f"{owner.text}.{name}"
     if isinstance(owner.value, ModuleType):
         value = getattr(owner.value, name, NOTHING)
         if value is NOTHING or isinstance(value, ModuleType | type) or callable(value):
-            return Meaning(text, value)
-        return Meaning(text, type(value), True)
+            return ResolvedName(text, value)
+        return ResolvedName(text, type(value), True)
     if not isinstance(owner.value, type):
-        return Meaning(text)
+        return ResolvedName(text)
     value = inspect.getattr_static(owner.value, name, NOTHING)
     if isinstance(value, property):
-        return _result(Meaning(text, value.fget))
-    return Meaning(text, getattr(value, "__func__", value))
+        return _resolve_call_result(ResolvedName(text, value.fget))
+    return ResolvedName(text, getattr(value, "__func__", value))
 
 
-def _result(called: Meaning) -> Meaning:
+def _resolve_call_result(called: ResolvedName) -> ResolvedName:
     """Resolve the result of a call to an instance of the called class or of the function's return annotation."""
     if isinstance(called.value, type):
-        return Meaning(called.text, called.value, True)
+        return ResolvedName(called.text, called.value, True)
     if called.text.startswith("pathlib."):
         # Most `Path` methods return a `Path` but have no return annotation.
-        return Meaning("pathlib.Path", vars(sys.modules["pathlib"])["Path"], True)
-    function = called.in_python()
+        return ResolvedName("pathlib.Path", vars(sys.modules["pathlib"])["Path"], True)
+    function = called.python_function()
     if function is None:
         return UNKNOWN
     try:
@@ -162,10 +172,10 @@ def _result(called: Meaning) -> Meaning:
     except Exception:  # annotations can raise anything
         return UNKNOWN
     declared = getattr(declared, "__origin__", declared)
-    return Meaning(_name_of(declared), declared, True) if isinstance(declared, type) else UNKNOWN
+    return ResolvedName(_qualified_name(declared), declared, True) if isinstance(declared, type) else UNKNOWN
 
 
-def _name_of(value: object) -> str:
+def _qualified_name(value: object) -> str:
     """Return a value's qualified name, using the top-level package if that package exports the value."""
     owner = getattr(value, "__self__", None)
     module = getattr(value, "__module__", None) or type(owner).__module__
@@ -174,13 +184,13 @@ def _name_of(value: object) -> str:
     name = getattr(value, "__name__" if is_bound_method else "__qualname__", "")
     if not isinstance(module, str) or not isinstance(name, str) or not name:
         return ""
-    package = OFFERED_BY.get(module, module.partition(".")[0])
+    package = PUBLIC_MODULE_NAMES.get(module, module.partition(".")[0])
     # Use `hasattr` instead of `vars`, because `hourglass` loads its exports lazily.
     is_exported = hasattr(sys.modules.get(package), name.partition(".")[0])
     return f"{package if is_exported else module}.{name}"
 
 
-def _stored(node: ast.AST) -> Iterator[str]:
+def _assigned_names(node: ast.AST) -> Iterator[str]:
     for child in ast.walk(node):
         match child:
             case ast.Name(id=name, ctx=ast.Store()):
@@ -199,7 +209,7 @@ def _stored(node: ast.AST) -> Iterator[str]:
                 yield name
 
 
-def _given(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
+def _assignments(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
     for child in ast.walk(node):
         match child:
             case ast.Assign(targets=[ast.Name(id=name)], value=value):
@@ -208,17 +218,17 @@ def _given(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
                 yield name, value
 
 
-def _imported(node: ast.AST) -> Iterator[tuple[str, Meaning]]:
+def _local_imports(node: ast.AST) -> Iterator[tuple[str, ResolvedName]]:
     for child in ast.walk(node):
         match child:
             case ast.Import(names=names):
                 for alias in names:
                     name = alias.name if alias.asname else alias.name.partition(".")[0]
-                    yield alias.asname or name, Meaning(name, sys.modules.get(name, NOTHING))
+                    yield alias.asname or name, ResolvedName(name, sys.modules.get(name, NOTHING))
             case ast.ImportFrom(module=str(module), names=names, level=0):
-                owner = Meaning(module, sys.modules.get(module, NOTHING))
+                owner = ResolvedName(module, sys.modules.get(module, NOTHING))
                 for alias in names:
-                    yield alias.asname or alias.name, _attribute(owner, alias.name)
+                    yield alias.asname or alias.name, _resolve_attribute(owner, alias.name)
 
 
 def _arguments(node: ast.AST) -> Iterator[ast.arg]:

@@ -16,8 +16,8 @@ from typing import Any
 from hourglass.workflow.abi_signatures import event
 from hourglass.workflow.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.code_review.expressions import not_awaited, sets_in_order
-from hourglass.workflow.code_review.names import Meaning, Names
+from hourglass.workflow.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
+from hourglass.workflow.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.code_review.rules import (
     ENVIRONMENT,
     INDEXED,
@@ -27,24 +27,24 @@ from hourglass.workflow.code_review.rules import (
     SET_ORDER,
     UNDEFINED,
     CodeRule,
-    blocks,
-    breaks_agreement,
+    find_blocking_rule,
+    find_nondeterminism_rule,
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 
-SILENCED = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
-LONGEST_SHOWN = 60
+IGNORE_COMMENT_PATTERN = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
+MAX_EXCERPT_LENGTH = 60
 """The longest code excerpt in a finding, in characters."""
-LOGS = ("debug", "info", "warning", "error", "exception", "critical", "log")
+LOGGING_METHODS = ("debug", "info", "warning", "error", "exception", "critical", "log")
 """Names of logging methods. Their arguments are not checked, because they cannot affect the result."""
 
-DIFFERS = ("hourglass.Context.operator", "hourglass.TaskContext.operator")
+OPERATOR_ATTRIBUTES = ("hourglass.Context.operator", "hourglass.TaskContext.operator")
 """The only context attribute that differs between operators."""
 
-READS_RESULT = frozenset({"hourglass.Context.result", "hourglass.Context.has_result"})
+RESULT_ACCESSORS = frozenset({"hourglass.Context.result", "hourglass.Context.has_result"})
 
-_Start = tuple[object, bool, bool]
+_EntryPoint = tuple[object, bool, bool]
 """An entry point to check: the function, whether it must be deterministic, and whether it runs on the event loop."""
 ReadSource = Callable[[str], str | None]
 """Returns the text of a source file, or None if the file does not exist."""
@@ -79,10 +79,10 @@ class _Visit:
 
 def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]:
     """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line."""
-    sources, findings = _Sources(read), []
+    sources, findings = _SourceCache(read), []
     for phase in workflow.phases:
         observes = PLANS[phase.phase_type].observes
-        entry_points: list[_Start] = [
+        entry_points: list[_EntryPoint] = [
             (phase.handler, not observes, True),
             (phase.watch, False, True),
             (phase.when, True, True),
@@ -90,13 +90,13 @@ def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]
         ]
         if phase.reducer is not None:
             entry_points.append((phase.reducer.reduce, True, False))
-        findings += _review(entry_points, sources, phase.index, _foreign_phases(workflow, phase))
+        findings += _review(entry_points, sources, phase.index, _unreadable_phases(workflow, phase))
     if workflow.task_handler is not None:
         findings += _review([(workflow.task_handler, True, True)], sources, None)
     return tuple(findings)
 
 
-def _foreign_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[Any]]:
+def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[Any]]:
     """Return the phases that are not in this phase's `after`, and whose results it therefore cannot read."""
     after = {
         dependency if isinstance(dependency, str) else dependency.name for dependency in phase.settings.after
@@ -105,8 +105,8 @@ def _foreign_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[An
 
 
 def _review(
-    starts: list[_Start],
-    sources: "_Sources",
+    starts: list[_EntryPoint],
+    sources: "_SourceCache",
     phase: PhaseIndex | None,
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
@@ -120,25 +120,25 @@ def _review(
     findings: set[CodeFinding] = set()
     while pending:
         visit = pending.pop()
-        if visit in seen or not _is_own(visit.function, project_dir):
+        if visit in seen or not _is_user_code(visit.function, project_dir):
             continue
         seen.add(visit)
         node = sources.node_of(visit.function)
         if node is None:
             continue
-        reader = _Reader(visit, Names(visit.function, node), node, unreadable_phases)
-        reader.read()
-        pending += reader.reached
+        reader = _FunctionChecker(visit, NameResolver(visit.function, node), node, unreadable_phases)
+        reader.check()
+        pending += reader.callees
         file = visit.function.__code__.co_filename
-        for violation, rule in reader.found:
+        for violation, rule in reader.violations:
             if not sources.is_silenced(file, violation, rule):
                 code = ast.unparse(violation)
-                excerpt = code if len(code) <= LONGEST_SHOWN else code[:LONGEST_SHOWN] + "…"
+                excerpt = code if len(code) <= MAX_EXCERPT_LENGTH else code[:MAX_EXCERPT_LENGTH] + "…"
                 findings.add(CodeFinding(file, violation.lineno, excerpt, rule, phase))
     return sorted(findings)
 
 
-def _is_own(function: FunctionType, project_dir: str) -> bool:
+def _is_user_code(function: FunctionType, project_dir: str) -> bool:
     """Return True if the function is defined under the workflow's directory and is not library code."""
     file = function.__code__.co_filename
     is_hourglass = function.__module__.startswith("hourglass.")
@@ -146,7 +146,7 @@ def _is_own(function: FunctionType, project_dir: str) -> bool:
 
 
 @dataclass(slots=True)
-class _Sources:
+class _SourceCache:
     """A cache of parsed source files."""
 
     read: ReadSource
@@ -171,7 +171,7 @@ class _Sources:
     def is_silenced(self, file: str, node: ast.expr, rule: CodeRule) -> bool:
         """Return True if a `# hourglass: ignore` comment on one of the node's lines suppresses the rule."""
         for line in self._lines[file][node.lineno - 1 : node.end_lineno]:
-            comment = SILENCED.search(line)
+            comment = IGNORE_COMMENT_PATTERN.search(line)
             if comment and (comment[1] is None or rule.name in re.split(r"[, ]+", comment[1])):
                 return True
         return False
@@ -190,30 +190,32 @@ def _functions(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
 
 
 @dataclass(slots=True)
-class _Reader:
+class _FunctionChecker:
     """Checks the body of one function against the rules."""
 
     visit: _Visit
-    names: Names
+    names: NameResolver
     node: ast.AST
-    foreign: frozenset[Phase[Any]]
+    unreadable_phases: frozenset[Phase[Any]]
     """Phases whose results this function is not allowed to read."""
-    found: list[tuple[ast.expr, CodeRule]] = field(default_factory=list)
-    reached: list[_Visit] = field(default_factory=list)
+    violations: list[tuple[ast.expr, CodeRule]] = field(default_factory=list)
+    callees: list[_Visit] = field(default_factory=list)
 
-    def read(self) -> None:
+    def check(self) -> None:
         """Collect the function's findings, and the other functions that it calls or references."""
         body = self.node.body if isinstance(self.node.body, list) else [self.node.body]  # type: ignore[attr-defined]
         for child in body:
-            self._go(child, self.visit.is_on_loop)
+            self._check_node(child, self.visit.is_on_loop)
         if self.visit.is_deterministic:
-            self.found += [(child, SET_ORDER) for child in sets_in_order(self.node, self.names)]
-        self.found += [(child, NOT_AWAITED) for child in not_awaited(self.node, self.names)]
+            self.violations += [
+                (child, SET_ORDER) for child in find_order_dependent_sets(self.node, self.names)
+            ]
+        self.violations += [(child, NOT_AWAITED) for child in find_unawaited_calls(self.node, self.names)]
 
-    def _go(self, node: ast.AST, is_on_loop: bool) -> None:
+    def _check_node(self, node: ast.AST, is_on_loop: bool) -> None:
         match node:
             case ast.Call():
-                self._call(node, is_on_loop)
+                self._check_call(node, is_on_loop)
                 return
             case ast.FunctionDef() | ast.Lambda():
                 # A nested function may run in a thread, so the event-loop rules do not apply to it.
@@ -221,46 +223,46 @@ class _Reader:
             case ast.AsyncFunctionDef():
                 is_on_loop = True
             case ast.Subscript(value=value) if self.visit.is_deterministic:
-                if self.names.meaning(value).names & {"os.environ", "os._Environ"}:
-                    self.found.append((node, ENVIRONMENT))
-            case ast.Name(id=name, ctx=ast.Load()) if not self.names.knows(name):
-                self.found.append((node, UNDEFINED))
+                if self.names.resolve(value).names & {"os.environ", "os._Environ"}:
+                    self.violations.append((node, ENVIRONMENT))
+            case ast.Name(id=name, ctx=ast.Load()) if not self.names.is_defined(name):
+                self.violations.append((node, UNDEFINED))
             case ast.Name(ctx=ast.Load()) | ast.Attribute(ctx=ast.Load()):
-                self._reach(self.names.meaning(node), False)
-                self._context(node)
-        for child in _evaluated(node):
-            self._go(child, is_on_loop)
+                self._queue_callee(self.names.resolve(node), False)
+                self._check_operator_access(node)
+        for child in _runtime_children(node):
+            self._check_node(child, is_on_loop)
 
-    def _call(self, node: ast.Call, is_on_loop: bool) -> None:
-        meaning = self.names.meaning(node.func)
-        if _only_tells(node, meaning):
+    def _check_call(self, node: ast.Call, is_on_loop: bool) -> None:
+        meaning = self.names.resolve(node.func)
+        if _is_logging_call(node, meaning):
             return
-        rule = breaks_agreement(meaning.names, node) if self.visit.is_deterministic else None
+        rule = find_nondeterminism_rule(meaning.names, node) if self.visit.is_deterministic else None
         if rule is None and is_on_loop:
-            rule = blocks(meaning.names)
+            rule = find_blocking_rule(meaning.names)
         if rule is None and self.visit.is_deterministic:
-            rule = self._in_thread(node)
-        if rule is None and _guesses_indexed(node, self.names):
+            rule = self._check_threaded_call(node)
+        if rule is None and _has_ambiguous_indexing(node, self.names):
             rule = INDEXED
-        if meaning.names & READS_RESULT and node.args:
+        if meaning.names & RESULT_ACCESSORS and node.args:
             read = self.names.value(node.args[0])
-            rule = NOT_IN_AFTER if any(read is phase for phase in self.foreign) else rule
+            rule = NOT_IN_AFTER if any(read is phase for phase in self.unreadable_phases) else rule
         if rule is not None:
-            self.found.append((node, rule))
-        self._reach(meaning, is_on_loop)
+            self.violations.append((node, rule))
+        self._queue_callee(meaning, is_on_loop)
         match node.func:
             case ast.Name(id=name):
-                if not self.names.knows(name):
-                    self.found.append((node.func, UNDEFINED))
+                if not self.names.is_defined(name):
+                    self.violations.append((node.func, UNDEFINED))
                 called = []
             case ast.Attribute(value=owner):
                 called = [owner]
             case other:
                 called = [other]
         for child in (*called, *node.args, *(keyword.value for keyword in node.keywords)):
-            self._go(child, is_on_loop)
+            self._check_node(child, is_on_loop)
 
-    def _in_thread(self, node: ast.Call) -> CodeRule | None:
+    def _check_threaded_call(self, node: ast.Call) -> CodeRule | None:
         """Return the rule violated by a function run in a thread, as in `asyncio.to_thread(urlopen, url)`."""
         match node:
             case (
@@ -269,23 +271,23 @@ class _Reader:
                 | ast.Call(func=ast.Attribute(attr="run_in_executor"), args=[_, function, *arguments])
             ):
                 call = ast.Call(function, arguments, node.keywords)
-                return breaks_agreement(self.names.meaning(function).names, call)
+                return find_nondeterminism_rule(self.names.resolve(function).names, call)
         return None
 
-    def _reach(self, meaning: Meaning, is_on_loop: bool) -> None:
-        function = meaning.in_python()
+    def _queue_callee(self, meaning: ResolvedName, is_on_loop: bool) -> None:
+        function = meaning.python_function()
         if function is not None:
             runs_there = is_on_loop or bool(function.__code__.co_flags & inspect.CO_COROUTINE)
-            self.reached.append(_Visit(function, self.visit.is_deterministic, runs_there))
+            self.callees.append(_Visit(function, self.visit.is_deterministic, runs_there))
 
-    def _context(self, node: ast.AST) -> None:
+    def _check_operator_access(self, node: ast.AST) -> None:
         if not self.visit.is_deterministic or not isinstance(node, ast.Attribute):
             return
-        if self.names.meaning(node).text in DIFFERS:
-            self.found.append((node, OPERATOR))
+        if self.names.resolve(node).text in OPERATOR_ATTRIBUTES:
+            self.violations.append((node, OPERATOR))
 
 
-def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
+def _runtime_children(node: ast.AST) -> Iterator[ast.AST]:
     """Yield a node's children except annotations, whose names may be defined only for type checkers."""
     for name, value in ast.iter_fields(node):
         if name not in ("annotation", "returns"):
@@ -296,7 +298,7 @@ def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
             )
 
 
-def _guesses_indexed(call: ast.Call, names: Names) -> bool:
+def _has_ambiguous_indexing(call: ast.Call, names: NameResolver) -> bool:
     """Return True if the call uses an event signature that does not show which parameters are indexed."""
     match call:
         case (
@@ -308,16 +310,16 @@ def _guesses_indexed(call: ast.Call, names: Names) -> bool:
         case _:
             return False
     try:
-        return isinstance(signature_text, str) and not event(signature_text).marks_indexed
+        return isinstance(signature_text, str) and not event(signature_text).has_known_indexing
     except ValueError:
         return False
 
 
-def _only_tells(call: ast.Call, meaning: Meaning) -> bool:
+def _is_logging_call(call: ast.Call, meaning: ResolvedName) -> bool:
     """Return True if the call is to `print` or a logging method."""
     is_log = (
         isinstance(call.func, ast.Attribute)
-        and call.func.attr in LOGS
+        and call.func.attr in LOGGING_METHODS
         and "log" in ast.unparse(call.func.value)
     )
     return meaning.text == "builtins.print" or is_log

@@ -22,7 +22,7 @@ CLOCK = CodeRule(
     "use `ctx.deadline`, or a time that a coordination phase has agreed on",
 )
 TIME_ZONE = CodeRule("time_zone", "depends on the machine's time zone", "pass `UTC`")
-CHANCE = CodeRule(
+RANDOMNESS = CodeRule(
     "chance",
     "differs between operators",
     "derive it from `ctx.execution_id`, as `Random(ctx.execution_id)` does",
@@ -64,10 +64,10 @@ NOT_IN_AFTER = CodeRule(
     "not_in_after", "fails: the phase is not in this phase's `after`", "add it there, or read another result"
 )
 
-NAMES = frozenset(
+RULE_NAMES = frozenset(
     rule.name
     for rule in (
-        *(CLOCK, TIME_ZONE, CHANCE, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
+        *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
         *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER),
     )
 )
@@ -135,40 +135,42 @@ _CLOCK = {
 }
 _NOW_WITHOUT_ARGUMENT = {"time.ctime", "time.gmtime", "time.localtime"}
 _SEEDED = {"random.Random", "random.seed", "numpy.random.RandomState", "numpy.random.default_rng"}
-_CHANCE = {"numpy.random.", "os.urandom", "random.", "secrets.", "uuid.uuid1", "uuid.uuid4"}
+_RANDOMNESS = {"numpy.random.", "os.urandom", "random.", "secrets.", "uuid.uuid1", "uuid.uuid4"}
 _CONSTANT_TIME = {"secrets.compare_digest"}
 _ENVIRONMENT = {"os.getenv", "os.getpid", "platform.node", "os.environ.get", "os._Environ.get"}
 _HASH = {"builtins.hash", "builtins.id"}
 
 
-def breaks_agreement(names: Iterable[str], call: ast.Call) -> CodeRule | None:
+def find_nondeterminism_rule(names: Iterable[str], call: ast.Call) -> CodeRule | None:
     """Return the determinism rule that this call violates, or None. `names` are the callee's qualified names."""
     has_arguments = bool(call.args or call.keywords)
-    if (_among(names, _SEEDED | _CONSTANT_TIME) and has_arguments) or _among(names, {"random.Random."}):
+    if (_matches_any(names, _SEEDED | _CONSTANT_TIME) and has_arguments) or _matches_any(
+        names, {"random.Random."}
+    ):
         return None  # an unseeded `Random` is reported where it is constructed
-    if _among(names, _NOW_WITHOUT_ARGUMENT) and not has_arguments:
+    if _matches_any(names, _NOW_WITHOUT_ARGUMENT) and not has_arguments:
         return CLOCK
-    if _among(names, {"datetime.datetime.fromtimestamp"}) and len(call.args) + len(call.keywords) == 1:
+    if _matches_any(names, {"datetime.datetime.fromtimestamp"}) and len(call.args) + len(call.keywords) == 1:
         return TIME_ZONE
     table = (
         (CLOCK, _CLOCK),
-        (CHANCE, _CHANCE),
+        (RANDOMNESS, _RANDOMNESS),
         (NETWORK, _NETWORK),
         (FILES, _FILES),
         (ENVIRONMENT, _ENVIRONMENT),
         (HASH, _HASH),
     )
-    return next((rule for rule, members in table if _among(names, members)), None)
+    return next((rule for rule, members in table if _matches_any(names, members)), None)
 
 
-def blocks(names: Iterable[str]) -> CodeRule | None:
+def find_blocking_rule(names: Iterable[str]) -> CodeRule | None:
     """Return the rule violated by calling this function on the event loop, or None if the call does not block."""
-    if _among(names, {"time.sleep"}):
+    if _matches_any(names, {"time.sleep"}):
         return SLEEPING
-    return BLOCKING if _among(names, _BLOCKING) else None
+    return BLOCKING if _matches_any(names, _BLOCKING) else None
 
 
-def _among(names: Iterable[str], members: set[str]) -> bool:
+def _matches_any(names: Iterable[str], members: set[str]) -> bool:
     """Return True if any name is in `members`. A member that ends with a dot matches as a prefix."""
     return any(
         name in members or any(member.endswith(".") and name.startswith(member) for member in members)

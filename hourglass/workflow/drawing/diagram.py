@@ -19,7 +19,7 @@ SHOWN_DIGITS = 4
 BASIS_POINTS_PER_PERCENT = 100
 UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 HASH_ONLY = "long results stored by hash"
-PLAIN = frozenset(" .,-_/+=")
+SAFE_CHARACTERS = frozenset(" .,-_/+=")
 """Characters other than ASCII letters and digits that need no escaping in Mermaid or YAML."""
 
 
@@ -30,7 +30,7 @@ class DiagramNode:
     name: str
     lines: tuple[str, ...]
     """The label's lines, starting with the phase type and operator set."""
-    stands_in: bool
+    is_fallback: bool
     """True if the phase is another phase's fallback."""
 
 
@@ -52,23 +52,23 @@ class Drawing:
     edges: tuple[DiagramEdge, ...]
 
 
-def drawing_of(definition: WorkflowDefinition) -> Drawing:
+def build_drawing(definition: WorkflowDefinition) -> Drawing:
     """Build the diagram of a definition that has passed `validate`."""
     fallbacks = definition.fallbacks
     title = definition.name
     if definition.execution_timeout_s:
-        title += f" (at most {duration(definition.execution_timeout_s)})"
+        title += f" (at most {format_duration(definition.execution_timeout_s)})"
     return Drawing(
         title,
         tuple(
-            DiagramNode(phase.name, tuple(_lines(phase)), index in fallbacks)
+            DiagramNode(phase.name, tuple(_label_lines(phase)), index in fallbacks)
             for index, phase in enumerate(definition.phases)
         ),
         tuple(_edges(definition)),
     )
 
 
-def duration(seconds: int) -> str:
+def format_duration(seconds: int) -> str:
     """Format seconds as a duration, for example 3690 as "1 h 1 min 30 s"."""
     parts = []
     for size, unit in UNITS:
@@ -78,7 +78,7 @@ def duration(seconds: int) -> str:
     return " ".join(parts) or "0 s"
 
 
-def share(basis_points: int) -> str:
+def format_threshold(basis_points: int) -> str:
     """Format a threshold, for example 6667 as "66.67 % of stake" and 0 as "any stake"."""
     if basis_points == 0:
         return "any stake"
@@ -100,16 +100,18 @@ def _edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
 # ── Node labels ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _lines(phase: PhaseDefinition) -> Iterator[str]:
+def _label_lines(phase: PhaseDefinition) -> Iterator[str]:
     avs = phase.options.avs
-    yield f"{phase.phase_type.name}, set {phase.operator_set_id}" + (f" of {_short(avs)}" if avs else "")
-    yield f"{share(phase.consensus_threshold)}, {duration(phase.timeout_s)}"
+    yield f"{phase.phase_type.name}, set {phase.operator_set_id}" + (
+        f" of {_abbreviate_address(avs)}" if avs else ""
+    )
+    yield f"{format_threshold(phase.consensus_threshold)}, {format_duration(phase.timeout_s)}"
     if phase.required_stake:
         yield f"at least {phase.required_stake} stake"
     if PLANS[phase.phase_type].ticks:
-        yield _ticks(phase)
+        yield _ticks_label(phase)
     if PLANS[phase.phase_type].gated:
-        yield from _gate(phase)
+        yield from _condition_labels(phase)
     if phase.options.attempts > 1:
         yield f"up to {phase.options.attempts} attempts"
     if phase.options.on_failure is FailurePolicy.CONTINUE:
@@ -118,13 +120,13 @@ def _lines(phase: PhaseDefinition) -> Iterator[str]:
         yield HASH_ONLY
 
 
-def _ticks(phase: PhaseDefinition) -> str:
+def _ticks_label(phase: PhaseDefinition) -> str:
     interval_s = decode_continuous(phase.metadata).interval_s
     ticks = tick_schedule_of(phase.metadata, 0, phase.timeout_s).ticks
-    return f"{ticks} tick{'s' if ticks != 1 else ''}, each {duration(interval_s)}"
+    return f"{ticks} tick{'s' if ticks != 1 else ''}, each {format_duration(interval_s)}"
 
 
-def _gate(phase: PhaseDefinition) -> Iterator[str]:
+def _condition_labels(phase: PhaseDefinition) -> Iterator[str]:
     checker = "a source" if phase.options.trigger_mode is TriggerMode.SOURCE else "its operators"
     condition = describe(decode(phase.trigger_condition, phase.dependencies))
     yield f"when {condition[:1].lower()}{condition[1:]}, checked by {checker}"
@@ -132,7 +134,7 @@ def _gate(phase: PhaseDefinition) -> Iterator[str]:
         yield "otherwise skipped"
 
 
-def _short(address: Address) -> str:
+def _abbreviate_address(address: Address) -> str:
     text = str(address)
     return f"{text[: 2 + SHOWN_DIGITS]}…{text[-SHOWN_DIGITS:]}"
 
@@ -142,11 +144,11 @@ def _short(address: Address) -> str:
 
 def mermaid(definition: WorkflowDefinition) -> str:
     """Render the workflow as a Mermaid flowchart (https://mermaid.js.org), for embedding in Markdown."""
-    drawing = drawing_of(definition)
-    lines = ["---", f'title: "{_yaml_text(drawing.title)}"', "---", "flowchart TD"]
+    drawing = build_drawing(definition)
+    lines = ["---", f'title: "{_escape_yaml(drawing.title)}"', "---", "flowchart TD"]
     for index, node in enumerate(drawing.nodes):
-        label = "<br/>".join((f"<b>{_mermaid_text(node.name)}</b>", *map(_mermaid_text, node.lines)))
-        opening, closing = ("([", "])") if node.stands_in else ("[", "]")
+        label = "<br/>".join((f"<b>{_escape_mermaid(node.name)}</b>", *map(_escape_mermaid, node.lines)))
+        opening, closing = ("([", "])") if node.is_fallback else ("[", "]")
         lines.append(f'    p{index}{opening}"{label}"{closing}')
     for edge in drawing.edges:
         arrow = "-. on failure .->" if edge.is_fallback else "-->"
@@ -154,19 +156,21 @@ def mermaid(definition: WorkflowDefinition) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _is_plain(character: str) -> bool:
-    return character in PLAIN or (character.isascii() and character.isalnum())
+def _is_safe_character(character: str) -> bool:
+    return character in SAFE_CHARACTERS or (character.isascii() and character.isalnum())
 
 
-def _mermaid_text(text: str) -> str:
+def _escape_mermaid(text: str) -> str:
     """Escape special characters as Mermaid entity codes."""
-    return "".join(character if _is_plain(character) else f"#{ord(character)};" for character in text)
+    return "".join(
+        character if _is_safe_character(character) else f"#{ord(character)};" for character in text
+    )
 
 
-def _yaml_text(text: str) -> str:
+def _escape_yaml(text: str) -> str:
     """Escape text for a double-quoted YAML scalar, which uses the same UTF-16 escapes as JSON."""
     units = text.encode("utf-16-be", "surrogatepass")
     return "".join(
-        chr(unit) if unit < 128 and _is_plain(chr(unit)) else f"\\u{unit:04x}"
+        chr(unit) if unit < 128 and _is_safe_character(chr(unit)) else f"\\u{unit:04x}"
         for unit in (int.from_bytes(units[offset : offset + 2], "big") for offset in range(0, len(units), 2))
     )

@@ -44,15 +44,15 @@ class Layout:
 
 
 @dataclass(slots=True)
-class _Item:
+class _LayoutItem:
     """A node, or a waypoint of an edge."""
 
     layer: int
     width: float
     height: float
-    above: list["_Item"] = field(default_factory=list)
-    below: list["_Item"] = field(default_factory=list)
-    place: int = 0
+    above: list["_LayoutItem"] = field(default_factory=list)
+    below: list["_LayoutItem"] = field(default_factory=list)
+    position: int = 0
     x: float = 0.0
 
     @property
@@ -63,30 +63,32 @@ class _Item:
 
 def lay_out(drawing: Drawing, sizes: Sequence[tuple[float, float]]) -> Layout:
     """Compute the layout of a diagram, given the width and height of each node."""
-    depths = layers_of(drawing)
-    nodes = [_Item(depth, *size) for depth, size in zip(depths, sizes, strict=True)]
-    lines: dict[tuple[int, bool], list[_Item]] = {}
+    depths = assign_layers(drawing)
+    nodes = [_LayoutItem(depth, *size) for depth, size in zip(depths, sizes, strict=True)]
+    lines: dict[tuple[int, bool], list[_LayoutItem]] = {}
     chains = [
-        _chain(lines.setdefault((edge.source, edge.is_fallback), [nodes[edge.source]]), nodes[edge.target])
+        _link_edge_path(
+            lines.setdefault((edge.source, edge.is_fallback), [nodes[edge.source]]), nodes[edge.target]
+        )
         for edge in drawing.edges
     ]
-    rows: list[list[_Item]] = [[] for _ in range(max(depths) + 1)]
+    rows: list[list[_LayoutItem]] = [[] for _ in range(max(depths) + 1)]
     for item in (*nodes, *(item for chain in chains for item in chain[1:-1])):
         rows[item.layer].append(item)
-    _sort(rows)
+    _reduce_crossings(rows)
     width = max(sum(item.width for item in row) + NODE_GAP * (len(row) - 1) for row in rows)
     heights = [max(item.height for item in row) for row in rows]
     tops = [sum(heights[:layer]) + LAYER_GAP * layer for layer in range(len(rows))]
     for row in rows:
-        _spread(row, width)
+        _center_row(row, width)
     boxes = tuple(Box(node.x, tops[node.layer], node.width, node.height) for node in nodes)
     routes = tuple(
-        (edge, _route(chain, tops, heights)) for edge, chain in zip(drawing.edges, chains, strict=True)
+        (edge, _route_points(chain, tops, heights)) for edge, chain in zip(drawing.edges, chains, strict=True)
     )
     return Layout(boxes, routes, width, tops[-1] + heights[-1])
 
 
-def layers_of(drawing: Drawing) -> tuple[int, ...]:
+def assign_layers(drawing: Drawing) -> tuple[int, ...]:
     """Return each node's layer: 0 for roots, otherwise one more than the layer of its deepest predecessor."""
     sources: list[list[int]] = [[] for _ in drawing.nodes]
     for edge in drawing.edges:
@@ -101,14 +103,14 @@ def layers_of(drawing: Drawing) -> tuple[int, ...]:
     return tuple(layer(index) for index in range(len(drawing.nodes)))
 
 
-def _chain(line: list[_Item], target: _Item) -> list[_Item]:
+def _link_edge_path(line: list[_LayoutItem], target: _LayoutItem) -> list[_LayoutItem]:
     """Link and return the part of an edge's path that earlier edges from the same source do not cover.
 
     `line` holds the source node and its waypoints so far, and is extended in place.
     """
     length = target.layer - line[0].layer
     shared = min(len(line), length)
-    line += [_Item(layer, WAYPOINT_WIDTH, 0.0) for layer in range(line[-1].layer + 1, target.layer)]
+    line += [_LayoutItem(layer, WAYPOINT_WIDTH, 0.0) for layer in range(line[-1].layer + 1, target.layer)]
     chain = [*line[shared - 1 : length], target]
     for upper, lower in pairwise(chain):
         upper.below.append(lower)
@@ -116,29 +118,29 @@ def _chain(line: list[_Item], target: _Item) -> list[_Item]:
     return chain
 
 
-def _sort(rows: list[list[_Item]]) -> None:
+def _reduce_crossings(rows: list[list[_LayoutItem]]) -> None:
     for row in rows:
-        _number(row)
+        _assign_positions(row)
     for _ in range(SWEEPS):
         for row in rows:
-            row.sort(key=lambda item: _mean(item.above, item))
-            _number(row)
+            row.sort(key=lambda item: _mean_neighbour_position(item.above, item))
+            _assign_positions(row)
         for row in reversed(rows):
-            row.sort(key=lambda item: _mean(item.below, item))
-            _number(row)
+            row.sort(key=lambda item: _mean_neighbour_position(item.below, item))
+            _assign_positions(row)
 
 
-def _number(row: Iterable[_Item]) -> None:
+def _assign_positions(row: Iterable[_LayoutItem]) -> None:
     for place, item in enumerate(row):
-        item.place = place
+        item.position = place
 
 
-def _mean(neighbours: Sequence[_Item], item: _Item) -> float:
-    places = [neighbour.place for neighbour in neighbours] or [item.place]
+def _mean_neighbour_position(neighbours: Sequence[_LayoutItem], item: _LayoutItem) -> float:
+    places = [neighbour.position for neighbour in neighbours] or [item.position]
     return sum(places) / len(places)
 
 
-def _spread(row: Sequence[_Item], width: float) -> None:
+def _center_row(row: Sequence[_LayoutItem], width: float) -> None:
     """Place a row's items side by side, centred."""
     x = (width - sum(item.width for item in row) - NODE_GAP * (len(row) - 1)) / 2
     for item in row:
@@ -146,8 +148,8 @@ def _spread(row: Sequence[_Item], width: float) -> None:
         x += item.width + NODE_GAP
 
 
-def _route(
-    chain: Sequence[_Item], tops: Sequence[float], heights: Sequence[float]
+def _route_points(
+    chain: Sequence[_LayoutItem], tops: Sequence[float], heights: Sequence[float]
 ) -> tuple[tuple[float, float], ...]:
     *through, target = chain
     points = []

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from xml.sax.saxutils import escape
 
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.drawing.diagram import DiagramNode, Drawing, drawing_of
+from hourglass.workflow.drawing.diagram import DiagramNode, Drawing, build_drawing
 from hourglass.workflow.drawing.layout import Layout, lay_out
 
-CELL = 7.5
+CELL_WIDTH = 7.5
 """The width of one character cell in pixels. Wide characters take two cells."""
 LINE_HEIGHT = 17
 PADDING = 12
@@ -41,21 +41,21 @@ STYLE = """
 
 def svg(definition: WorkflowDefinition) -> str:
     """Render a definition that has passed `validate` as an SVG document."""
-    drawing = drawing_of(definition)
-    texts = [_wrapped(node) for node in drawing.nodes]
-    layout = lay_out(drawing, [_size(lines) for lines in texts])
-    title = _cut(drawing.title, MAX_CELLS * 2)
-    width = max(layout.width, _cells(title) * CELL * 1.25) + 2 * MARGIN
+    drawing = build_drawing(definition)
+    texts = [_wrap_node_labels(node) for node in drawing.nodes]
+    layout = lay_out(drawing, [_node_size(lines) for lines in texts])
+    title = _truncate(drawing.title, MAX_CELLS * 2)
+    width = max(layout.width, _display_width(title) * CELL_WIDTH * 1.25) + 2 * MARGIN
     height = layout.height + TITLE_HEIGHT + 2 * MARGIN
     size = f'width="{width:g}" height="{height:g}"'
     return "\n".join(
         (
             f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {width:g} {height:g}" role="img">',
-            f"  <title>{_text(drawing.title)}</title>",
+            f"  <title>{_escape_xml(drawing.title)}</title>",
             f"  <style>{STYLE}  </style>",
-            *_arrows(),
+            *_arrow_markers(),
             f'  <rect class="paper" {size} rx="8"/>',
-            f'  <text class="title" x="{MARGIN}" y="{MARGIN + LINE_HEIGHT}">{_text(title)}</text>',
+            f'  <text class="title" x="{MARGIN}" y="{MARGIN + LINE_HEIGHT}">{_escape_xml(title)}</text>',
             f'  <g transform="translate({(width - layout.width) / 2:g} {MARGIN + TITLE_HEIGHT})">',
             *_edges(layout),
             *_nodes(drawing, texts, layout),
@@ -66,7 +66,7 @@ def svg(definition: WorkflowDefinition) -> str:
     )
 
 
-def _arrows() -> Iterator[str]:
+def _arrow_markers() -> Iterator[str]:
     yield "  <defs>"
     for name in ("arrow", "arrow-stand-in"):
         yield (
@@ -79,10 +79,10 @@ def _arrows() -> Iterator[str]:
 def _edges(layout: Layout) -> Iterator[str]:
     for edge, points in layout.routes:
         kind = "edge fallback" if edge.is_fallback else "edge"
-        yield f'    <path class="{kind}" data-edge="{edge.source}-{edge.target}" d="{curve(points)}"/>'
+        yield f'    <path class="{kind}" data-edge="{edge.source}-{edge.target}" d="{edge_path(points)}"/>'
 
 
-def curve(points: Sequence[tuple[float, float]]) -> str:
+def edge_path(points: Sequence[tuple[float, float]]) -> str:
     """Return SVG path data that runs straight down through each layer, with an S-curve between layers."""
     (x, y), *rest = points
     steps = [f"M{x:g} {y:g}"]
@@ -99,65 +99,67 @@ def curve(points: Sequence[tuple[float, float]]) -> str:
 def _nodes(drawing: Drawing, texts: Sequence[Sequence[str]], layout: Layout) -> Iterator[str]:
     for index, (node, lines, box) in enumerate(zip(drawing.nodes, texts, layout.boxes, strict=True)):
         names = len(_wrap(node.name))
-        yield f'    <g class="node{" stand-in" if node.stands_in else ""}" data-phase="{index}">'
-        yield f"      <title>{_text('; '.join((node.name, *node.lines)))}</title>"
+        yield f'    <g class="node{" stand-in" if node.is_fallback else ""}" data-phase="{index}">'
+        yield f"      <title>{_escape_xml('; '.join((node.name, *node.lines)))}</title>"
         yield f'      <rect x="{box.x:g}" y="{box.y:g}" width="{box.width:g}" height="{box.height:g}" rx="6"/>'
         for number, line in enumerate(lines):
             y = box.y + PADDING + LINE_HEIGHT * (number + 0.75)
             kind = ' class="name"' if number < names else ""
-            yield f'      <text{kind} x="{box.x + PADDING:g}" y="{y:g}">{_text(line)}</text>'
+            yield f'      <text{kind} x="{box.x + PADDING:g}" y="{y:g}">{_escape_xml(line)}</text>'
         yield "    </g>"
 
 
 # ── Text ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _wrapped(node: DiagramNode) -> tuple[str, ...]:
+def _wrap_node_labels(node: DiagramNode) -> tuple[str, ...]:
     return tuple(part for line in (node.name, *node.lines) for part in _wrap(line))
 
 
-def _size(lines: Sequence[str]) -> tuple[float, float]:
-    return max(map(_cells, lines)) * CELL + 2 * PADDING, len(lines) * LINE_HEIGHT + 2 * PADDING
+def _node_size(lines: Sequence[str]) -> tuple[float, float]:
+    return max(map(_display_width, lines)) * CELL_WIDTH + 2 * PADDING, len(lines) * LINE_HEIGHT + 2 * PADDING
 
 
 def _wrap(text: str) -> list[str]:
     """Break the text into lines that fit a node, at spaces if possible, at most MAX_LINES."""
     lines: list[str] = []
     rest = text
-    while _cells(rest) > MAX_CELLS and len(lines) < MAX_LINES - 1:
-        head = _cut(rest, MAX_CELLS, ellipsis="")
+    while _display_width(rest) > MAX_CELLS and len(lines) < MAX_LINES - 1:
+        head = _truncate(rest, MAX_CELLS, ellipsis="")
         at_space = head.rfind(" ")
         if at_space > 0:
             head = head[:at_space]
         lines.append(head)
         rest = rest[len(head) :].removeprefix(" ")
-    return [*lines, _cut(rest, MAX_CELLS)]
+    return [*lines, _truncate(rest, MAX_CELLS)]
 
 
-def _cut(text: str, cells: int, ellipsis: str = ELLIPSIS) -> str:
+def _truncate(text: str, cells: int, ellipsis: str = ELLIPSIS) -> str:
     """Truncate the text to `cells` character cells, ending with `ellipsis` if it was shortened."""
-    if _cells(text) <= cells:
+    if _display_width(text) <= cells:
         return text
     kept, room = "", cells - len(ellipsis)
     for character in text:
-        room -= _cells(character)
+        room -= _display_width(character)
         if room < 0:
             break
         kept += character
     return kept + ellipsis
 
 
-def _cells(text: str) -> int:
+def _display_width(text: str) -> int:
     return sum(2 if unicodedata.east_asian_width(character) in "WF" else 1 for character in text)
 
 
-def _text(text: str) -> str:
+def _escape_xml(text: str) -> str:
     """Escape text as XML character data, replacing characters that XML forbids with U+FFFD."""
     return escape(
-        "".join(character if _is_xml(character) else "\N{REPLACEMENT CHARACTER}" for character in text)
+        "".join(
+            character if _is_xml_character(character) else "\N{REPLACEMENT CHARACTER}" for character in text
+        )
     )
 
 
-def _is_xml(character: str) -> bool:
+def _is_xml_character(character: str) -> bool:
     code = ord(character)
     return 0x20 <= code < 0xD800 or 0xE000 <= code < 0xFFFE or code >= 0x10000

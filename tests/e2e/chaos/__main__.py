@@ -11,7 +11,7 @@ from e2e.chaos.plan import ALL, FaultKind, Plan
 from e2e.chaos.report import page, summary
 from e2e.chaos.run import Outcome, run
 
-from hourglass.cli.common.signals import until_told_to_stop
+from hourglass.cli.common.signals import run_until_signal
 
 
 def main() -> int:
@@ -35,13 +35,13 @@ def main() -> int:
     async def go() -> None:
         outcomes.append(await run(plan, _say))
 
-    asyncio.run(until_told_to_stop(go()))
+    asyncio.run(run_until_signal(go()))
     if not outcomes:
         return 1
     (outcome,) = outcomes
     if wish.report is not None:
         wish.report.write_text(page(outcome), "utf-8")
-    in_vain = (f"in vain: {one}" for one in outcome.in_vain)
+    in_vain = (f"in vain: {one}" for one in outcome.speculation_discarded)
     for line in (*summary(outcome), *in_vain, *outcome.broken):
         _say(line)
     if outcome.logs is not None:

@@ -143,7 +143,7 @@ async def _strike_bus(stage: Stage, fault: Fault, tell: Tell) -> None:
             return
         await nats.kill()
         if fault.kind is FaultKind.BUS_EMPTIED:
-            await asyncio.to_thread(nats.forget)
+            await asyncio.to_thread(nats.delete_store)
         await asyncio.sleep(fault.lasts_s)
         await nats.up()
 
@@ -172,7 +172,7 @@ async def _strike_link(one: Wired, fault: Fault, tell: Tell) -> None:
         tell(fault, one.name)
         match fault.kind:
             case FaultKind.LINK_CUT:
-                one.link.cut()
+                one.link.rewind_to()
             case FaultKind.LINK_SLOW:
                 one.link.delay_s = DELAY_S
             case FaultKind.CANNOT_SEND:

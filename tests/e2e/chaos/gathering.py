@@ -30,8 +30,8 @@ TRACEBACK = "Traceback"
 class Ear:
     """Hears every attestation and observation on the bus, and remembers them when the bus does not."""
 
-    attested: dict[Attestation, None] = field(default_factory=dict)
-    observed: dict[Observation, None] = field(default_factory=dict)
+    add_attestation: dict[Attestation, None] = field(default_factory=dict)
+    add_observation: dict[Observation, None] = field(default_factory=dict)
 
     async def listen(self, bus: NatsBus) -> None:
         """For ever, whatever becomes of streams, consumers and the server."""
@@ -39,9 +39,9 @@ class Ear:
             async for delivery in deliveries:
                 match decode(delivery.data):
                     case Attestation() as said:
-                        self.attested[said] = None
+                        self.add_attestation[said] = None
                     case Observation() as seen:
-                        self.observed[seen] = None
+                        self.add_observation[seen] = None
                 await delivery.ack()
 
 
@@ -51,7 +51,7 @@ def journals(stage: Stage) -> Mapping[Address, Journal]:
     for agent, disk in zip(stage.agents, stage.disks, strict=True):
         settings = yaml.safe_load(disk.process.log.with_name("config.yaml").read_text("utf-8"))
         with JournalOnDisk.open(Path(settings["journal"])) as journal:
-            entries, observed, _ = journal.everything()
+            entries, observed, _ = journal.iter_contents()
             attested = tuple(entry.attestation for entry in entries)
             found[agent.node.account.address] = Journal(attested, tuple(observed))
     return found

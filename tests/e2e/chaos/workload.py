@@ -41,11 +41,11 @@ class Life:
     tell_end: Callable[[ExecutionId, ExecutionStatus], None]
     """Told of each execution's end as it is seen; a reorg may take it back, and then it ends once more."""
     history: History = field(default_factory=History)
-    begun: int = 0
+    started_executions: int = 0
 
     @classmethod
     @asynccontextmanager
-    async def on(
+    async def spent_on_day(
         cls, stage: Stage, tell_end: Callable[[ExecutionId, ExecutionStatus], None]
     ) -> AsyncIterator[Self]:
         """Register the workflow. It and all before it is final from then on."""
@@ -59,8 +59,10 @@ class Life:
 
     async def begin(self) -> ExecutionId:
         """Start an execution. Raises ChainError if the chain does not take it in time."""
-        self.begun += 1
-        receipt = await self.sender.send(ExecuteWorkflow(self.workflow, b"execution %d" % self.begun))
+        self.started_executions += 1
+        receipt = await self.sender.send(
+            ExecuteWorkflow(self.workflow, b"execution %d" % self.started_executions)
+        )
         (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
         return started.execution_id
 

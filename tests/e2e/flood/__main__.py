@@ -7,7 +7,7 @@ import sys
 from e2e.flood.run import flooded
 from rich.console import Console
 
-from hourglass.cli.common.signals import until_told_to_stop
+from hourglass.cli.common.signals import run_until_signal
 
 
 def main() -> int:
@@ -20,7 +20,7 @@ def main() -> int:
     async def go() -> None:
         broken[:] = await flooded(wish.seconds, say.print)
 
-    asyncio.run(until_told_to_stop(go()))
+    asyncio.run(run_until_signal(go()))
     for line in broken:
         say.print(line)
     say.print(f"{len(broken)} things went wrong" if broken else "the others did not notice")

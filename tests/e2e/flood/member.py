@@ -16,7 +16,7 @@ import yaml
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats_client import Error, NodeClient, open_client
-from hourglass.bus.server_errors import Refusals
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.errors import BusError
 from messages.wire import MAX_MESSAGE_BYTES, MAX_NESTED_LENGTH
 
@@ -41,7 +41,7 @@ class Member:
     def __init__(self, config: BusConfig, subject: str) -> None:
         self.config = config
         self.subject = subject
-        self.sent = 0
+        self.traffic = 0
         verb, members, _, phase, me = subject.split(".")
         self.before, self.after = f"{verb}.{members}.".encode(), f".{phase}.{me} 1\r\nx\r\n".encode()
         self.repeated = publish(subject, b"x") * BATCH
@@ -69,9 +69,9 @@ class Member:
 
     async def connect(self, _: NodeClient) -> int:
         """Once more, and stay."""
-        if self.sent >= CONNECTIONS:
+        if self.traffic >= CONNECTIONS:
             await asyncio.Event().wait()
-        await open_client(self.config, Refusals())
+        await open_client(self.config, RejectionTracker())
         return 1
 
     async def flood(self, kind: str, seconds: float) -> None:
@@ -82,8 +82,8 @@ class Member:
                 client = None
                 while True:
                     try:
-                        client = client or await open_client(self.config, Refusals())
-                        self.sent += await do(client)
+                        client = client or await open_client(self.config, RejectionTracker())
+                        self.traffic += await do(client)
                     except (*Error, BusError):
                         await asyncio.sleep(PAUSE_S)
         except TimeoutError:
@@ -112,7 +112,7 @@ def main() -> None:
     settings = yaml.safe_load(Path(file).read_text("utf-8"))
     member = Member(BusConfig.model_validate(settings["bus"]), subject)
     asyncio.run(member.flood(kind, float(seconds)))
-    sys.stdout.write(f"{member.sent:,}\n")
+    sys.stdout.write(f"{member.traffic:,}\n")
 
 
 if __name__ == "__main__":

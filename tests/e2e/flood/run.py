@@ -119,7 +119,7 @@ def _for(seconds: float) -> Callable[[], bool]:
 
 async def _flood(network: LocalNetwork, seconds: float) -> str:
     node = network.agents[-1]
-    members = set_token(network.deployment.identified(1))
+    members = set_token(network.deployment.operator_set_id(1))
     subject = f"attest.{members}.{'00' * 32}.0.{node.account.address.hex()}"
     settings = str(node.process.log.with_name("config.yaml"))
 
@@ -169,7 +169,7 @@ def _large(network: LocalNetwork, seen: Seen) -> Iterator[str]:
 
 
 def _unnamed(network: LocalNetwork, pager: Pager) -> Iterator[str]:
-    named = {one["labels"].get("operator") for _, one in pager.told(FLOODS)}
+    named = {one["labels"].get("operator") for _, one in pager.as_data(FLOODS)}
     if named != {str(network.agents[-1].account.address)}:
         yield f"{FLOODS} named {named or 'nobody'}"
 

@@ -14,7 +14,7 @@ from e2e.strangers.service import ETHER, EVERY_S, Service, running
 from rich.console import Console
 from rich.table import Table
 
-from hourglass.cli.common.signals import until_told_to_stop
+from hourglass.cli.common.signals import run_until_signal
 
 CALM_S = 60.0
 """After the last attack, so that all that is due is done."""
@@ -33,7 +33,7 @@ async def attacked(seconds: float, say: Console) -> list[str]:
         before = await _held_by_the_honest(service)
         begun = time.monotonic()
         async with asyncio.TaskGroup() as group:
-            works = [group.create_task(service.watch()), group.create_task(service.happen())]
+            works = [group.create_task(service.watch()), group.create_task(service.emit_events())]
             works += [group.create_task(one.attack_for(seconds)) for one in attackers]
             while (passed := time.monotonic() - begun) < seconds + CALM_S:
                 await asyncio.sleep(min(TELL_EVERY_S, seconds + CALM_S - passed))
@@ -43,7 +43,7 @@ async def attacked(seconds: float, say: Console) -> list[str]:
             works[0].cancel()
         say.print(await _costs(service, attackers, before))
         gained = [one.name for one in attackers if await one.lost() < 0]
-        return [*await service.broken(), *(f"somebody gained who {one}" for one in gained)]
+        return [*await service.report_violation(), *(f"somebody gained who {one}" for one in gained)]
 
 
 async def _held_by_the_honest(service: Service) -> dict[str, int]:
@@ -59,7 +59,7 @@ async def _costs(service: Service, attackers: list[Attacker], before: dict[str, 
     for column in ("who", "tries", "refused", "ether"):
         table.add_column(column, justify="left" if column == "who" else "right")
     for one in attackers:
-        table.add_row(one.name, str(one.tries), str(one.refused), f"{await one.lost() / ETHER:.6f}")
+        table.add_row(one.name, str(one.tries), str(one.record_rejection), f"{await one.lost() / ETHER:.6f}")
     for name, now in (await _held_by_the_honest(service)).items():
         table.add_row(name, "", "", f"{(before[name] - now) / ETHER:.6f}")
     table.add_row("of these, aggregators for strangers", "", "", f"{await _spent_on_strangers(service):.6f}")
@@ -70,7 +70,7 @@ async def _spent_on_strangers(service: Service) -> float:
     """The ether that the aggregators count towards their daily limit."""
     found = 0.0
     for one in service.network.aggregators:
-        url = f"http://127.0.0.1:{one.process.announced}/metrics"
+        url = f"http://127.0.0.1:{one.process.ready_text}/metrics"
         with await asyncio.to_thread(urlopen, url, timeout=10) as answer:
             text = answer.read().decode()
         found += sum(float(line.split()[-1]) for line in text.splitlines() if line.startswith(STRANGERS))
@@ -89,7 +89,7 @@ def main() -> int:
     async def go() -> None:
         suffered[:] = await attacked(wish.seconds, say)
 
-    asyncio.run(until_told_to_stop(go()))
+    asyncio.run(run_until_signal(go()))
     for line in suffered:
         say.print(line)
     say.print(f"{len(suffered)} things went wrong" if suffered else "the service did its work")

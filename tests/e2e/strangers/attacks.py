@@ -16,7 +16,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal
-from hourglass.extensions.insurance.contract import from_account, started_in
+from hourglass.extensions.insurance.contract import build_account_call, started_execution_id
 from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent
@@ -38,7 +38,7 @@ class Attacker:
     account: Account
     attack: Callable[["Attacker"], Awaitable[None]]
     tries: int = 0
-    refused: int = 0
+    record_rejection: int = 0
     draw: random.Random = field(default_factory=lambda: random.Random(7))
     _sender: TransactionSender = field(init=False)
     _rich: int = 0
@@ -55,7 +55,7 @@ class Attacker:
             try:
                 await self.attack(self)
             except ChainError:
-                self.refused += 1
+                self.record_rejection += 1
             await asyncio.sleep(self.draw.uniform(0.0, 2 * PAUSE_S))
 
     async def lost(self) -> int:
@@ -88,7 +88,7 @@ async def start_before_it_happens(one: Attacker) -> None:
     finally:
         await asyncio.sleep(one.draw.uniform(0.0, 20.0))
         await service.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
-        service.happened.append(number)
+        service.scan_events.append(number)
 
 
 async def start_for_nothing(one: Attacker) -> None:
@@ -114,7 +114,7 @@ async def bring_a_price(one: Attacker) -> None:
     receipt = await one.send(ExecuteWorkflow(service.workflows["prices"], b"5000000"))
     await asyncio.sleep(8.0)
     for phase in (PhaseIndex(0), PhaseIndex(1)):
-        await deliver(one, started_in(receipt), phase)
+        await deliver(one, started_execution_id(receipt), phase)
 
 
 async def deliver(one: Attacker, execution: ExecutionId, phase: PhaseIndex) -> None:
@@ -126,7 +126,7 @@ async def deliver(one: Attacker, execution: ExecutionId, phase: PhaseIndex) -> N
     arguments = DeliveryArguments(execution, phase, await service.deliveries.number_of(execution), result)
     ready = await service.deliveries.prepare(arguments, one.account.address)
     if isinstance(ready, DeliveryRefusal):
-        one.refused += 1
+        one.record_rejection += 1
         return
     await one.send(ready)
 
@@ -152,7 +152,7 @@ async def have_the_aggregator_pay(one: Attacker) -> None:
     await one.send(made)
     mine: Address = await service.schedules.newest_of(me, for_events=True)
     await asyncio.sleep(30.0)
-    await one.send(service.schedules.owners_call(mine, "withdraw", 2**256 - 1))
+    await one.send(service.schedules.build_owner_call(mine, "withdraw", 2**256 - 1))
 
 
 async def have_cover_paid_out(one: Attacker) -> None:
@@ -161,15 +161,19 @@ async def have_cover_paid_out(one: Attacker) -> None:
     premium = COVERED_WEI * PREMIUM_BPS // 10_000
     offer = await cover.offer(0)
     if one.tries % 3 == 0:
-        await one.send(cover.starting(offer, COVERED_WEI, b"seven", 0))
+        await one.send(cover.build_start_call(offer, COVERED_WEI, b"seven", 0))
     elif one.tries % 3 == 1:
-        execution = started_in(await one.send(ExecuteWorkflow(service.workflows["covered"], b"seven")))
+        execution = started_execution_id(
+            await one.send(ExecuteWorkflow(service.workflows["covered"], b"seven"))
+        )
         await one.send(cover.call("buy", 0, execution, COVERED_WEI, value_wei=premium))
     else:
-        execution = started_in(await one.send(cover.starting(offer, COVERED_WEI, INSURED_PAYLOAD, 0)))
+        execution = started_execution_id(
+            await one.send(cover.build_start_call(offer, COVERED_WEI, INSURED_PAYLOAD, 0))
+        )
         account = await cover.account_of(one.account.address)
         with suppress(ChainError):
-            await one.send(from_account(account, "cancel", execution))
+            await one.send(build_account_call(account, "cancel", execution))
         await asyncio.sleep(15.0)
         await one.send(cover.call("settle", execution))
         await one.send(cover.call("withdraw"))

@@ -24,7 +24,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.insurance.contract import EvmCover, creation
+from hourglass.extensions.insurance.contract import EvmCover, creation_code
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
@@ -67,7 +67,7 @@ class Service:
     cover: EvmCover
     timed: Address = field(init=False)
     for_events: Address = field(init=False)
-    happened: list[int] = field(default_factory=list)
+    scan_events: list[int] = field(default_factory=list)
     """The numbers of real events."""
     wrong_prices: Counter[int] = field(default_factory=Counter)
     numbers: count = field(default_factory=lambda: count(1))
@@ -79,7 +79,7 @@ class Service:
         assert isinstance(found, ChainEvent)
         return found
 
-    async def open(self) -> None:
+    async def create_schedules(self) -> None:
         """Name the consumers, and make the schedules."""
         admin = self.network.deployment.admin
         for phase, consumer in enumerate((self.feed, self.receiver)):
@@ -90,20 +90,20 @@ class Service:
         made = self.schedules.create(admin.address, "prices", wanted, LIMITS, now, DEPOSIT_WEI)
         await self.owner.send(made)
         self.timed = await self.schedules.newest_of(admin.address)
-        await self.owner.send(self.deliveries.trusting(self.timed))
+        await self.owner.send(self.deliveries.build_set_starter_call(self.timed))
         waits = self.schedules.create_for_events(admin.address, "moved", self.awaited, LIMITS, DEPOSIT_WEI)
         await self.owner.send(waits)
         self.for_events = await self.schedules.newest_of(admin.address, for_events=True)
         offered = self.workflows["covered"], keccak(INSURED_PAYLOAD), COVERED_WEI, PREMIUM_BPS
         await self.owner.send(self.cover.call("offerFor", *offered, value_wei=5 * COVERED_WEI))
 
-    async def happen(self) -> None:
+    async def emit_events(self) -> None:
         """An event now and then, for ever."""
         user = TransactionSender(self.chain, self.network.anvil.accounts[1])
         while True:
             number = next(self.numbers)
             await user.send(CallContract(self.emitter, numbers(number)))
-            self.happened.append(number)
+            self.scan_events.append(number)
             await asyncio.sleep(EVENT_EVERY_S)
 
     async def watch(self) -> None:
@@ -118,7 +118,7 @@ class Service:
 
     # ── What must be true at the end ──────────────────────────────────────────────────────────────────
 
-    async def broken(self) -> list[str]:
+    async def report_violation(self) -> list[str]:
         """What went wrong; empty if the service did its work."""
         return [
             *await self._late_starts(),
@@ -182,7 +182,9 @@ class Service:
 
     async def _events_not_acted_on_once(self) -> list[str]:
         found = await self.results_for_events()
-        wrong = {one: found[one] for one in {*self.happened, *found} if found[one] != (one in self.happened)}
+        wrong = {
+            one: found[one] for one in {*self.scan_events, *found} if found[one] != (one in self.scan_events)
+        }
         return [f"event {number} was acted on {times} times" for number, times in sorted(wrong.items())]
 
     async def in_words(self) -> str:
@@ -191,7 +193,7 @@ class Service:
         events = sum((await self.results_for_events()).values())
         return (
             f"{len(late)} starts, {median(late):.0f} s after they were due (median), {max(late)} s at most; "
-            f"{events} of {len(self.happened)} events acted on"
+            f"{events} of {len(self.scan_events)} events acted on"
         )
 
 
@@ -237,10 +239,12 @@ async def running() -> AsyncIterator[Service]:
                 await deploy(chain, play.admin, "PriceFeed", *told, 2, "ETH / USD"),
                 Address.parse(receiver),
                 EvmCover(
-                    chain, await create(chain, play.admin, creation(chain)), load_contract("ExecutionCover")
+                    chain,
+                    await create(chain, play.admin, creation_code(chain)),
+                    load_contract("ExecutionCover"),
                 ),
             )
-            await service.open()
+            await service.create_schedules()
             # A busy local network's blocks are mined in steps, until it has been idle for a moment.
             await asyncio.sleep(BLOCK_S)
             while not await network.anvil.request("anvil_getAutomine"):

@@ -141,7 +141,7 @@ async def test_reads_have_limits(reading) -> None:
 async def test_an_endpoint_that_goes_on_refusing_is_named_before_the_handler_s_time_is_over(
     reading, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.chain_reads.PATIENCE_S", 0.6)
+    monkeypatch.setattr("agent.chain_reads.RETRY_TIMEOUT_S", 0.6)
     async with reading() as (world, endpoint, at):
         chain = at(await now(world), timeout_s=3_600.0)
         await chain.balance(world.admin.address)

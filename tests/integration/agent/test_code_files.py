@@ -11,7 +11,7 @@ from effort import PATIENCE
 from structlog.testing import capture_logs
 
 from agent.performers.code_files import NOT_RELOADED, OUTDATED, RELOADED, CodeFiles
-from agent.performers.port import Work
+from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
 from hourglass.workflow.identifiers import Attempt, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
@@ -48,7 +48,9 @@ class Author:
 async def answer_of(performer: PythonPerformer, takes_s: float = 0.0) -> bytes:
     (definition,) = performer.definitions.values()
     slot = (samples.EXECUTION, PhaseIndex(0), "answer", PhaseType.IMMEDIATE, b"", Attempt(1), Tick(0))
-    asked = Work(definition, *slot, str(takes_s).encode(), (), None, samples.OPERATORS[0], ChainTime(0))
+    asked = PerformerCall(
+        definition, *slot, str(takes_s).encode(), (), None, samples.OPERATORS[0], ChainTime(0)
+    )
     return await performer.perform(asked, 30 * PATIENCE)
 
 
@@ -73,7 +75,7 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
 ) -> None:
     async with PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer:
         with capture_logs() as logged:
-            async with CodeFiles(reload=True).following([performer]), asyncio.TaskGroup() as group:
+            async with CodeFiles(reload=True).watching([performer]), asyncio.TaskGroup() as group:
                 begun = group.create_task(answer_of(performer, takes_s=3 * PATIENCE))
                 await asyncio.sleep(0.1)
                 author.answers(b"new")
@@ -89,7 +91,7 @@ async def test_a_mistake_is_told_with_its_line_and_the_old_code_goes_on_until_it
     author: Author,
 ) -> None:
     spec, files = f"{author.folder}/edited.py:wf", CodeFiles(reload=True)
-    async with PythonPerformer.start((spec,), {}) as performer, files.following([performer]):
+    async with PythonPerformer.start((spec,), {}) as performer, files.watching([performer]):
         with capture_logs() as logged:
 
             async def told(number: int) -> Any:
@@ -114,7 +116,7 @@ async def test_a_change_of_the_definition_is_told(author: Author) -> None:
     spec = f"{author.folder}/edited.py:wf"
     async with PythonPerformer.start((spec,), {}) as performer:
         with capture_logs() as logged:
-            async with CodeFiles(reload=True).following([performer]):
+            async with CodeFiles(reload=True).watching([performer]):
                 author.workflow(SOURCE.replace("timeout=60", "timeout=61"))
                 await until(lambda: logged)
         assert logged[0]["redefined"] == [spec]
@@ -123,11 +125,11 @@ async def test_a_change_of_the_definition_is_told(author: Author) -> None:
 async def test_who_does_not_reload_says_that_its_code_is_old(
     author: Author, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.performers.code_files.LOOK_S", 0.05)
+    monkeypatch.setattr("agent.performers.code_files.POLL_INTERVAL_S", 0.05)
     files = CodeFiles()
     async with PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer:
         with capture_logs() as logged:
-            async with files.following([performer]):
+            async with files.watching([performer]):
                 author.answers(b"new")
                 await until(lambda: files.changed)
                 assert files.changed == (f"{author.folder}/helper.py",)

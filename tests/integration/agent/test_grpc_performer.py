@@ -14,8 +14,8 @@ from foreign_performer import foreign_performer
 from performer_work import TASK_HASH, phase, task, word
 
 from agent.performers.config import PerformerConfig
-from agent.performers.grpc import MAX_MESSAGE_BYTES, MAX_REPEATS, GrpcPerformer
-from agent.performers.port import Reduction, Work
+from agent.performers.grpc import MAX_MESSAGE_BYTES, MAX_RETRIES, GrpcPerformer
+from agent.performers.port import PerformerCall, Reduction
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
@@ -47,7 +47,9 @@ async def connect() -> AsyncIterator[Open]:
         yield connected
 
 
-async def refused(performer: GrpcPerformer, work: Work, timeout_s: float = TIMEOUT_S) -> HandlerError:
+async def refused(
+    performer: GrpcPerformer, work: PerformerCall, timeout_s: float = TIMEOUT_S
+) -> HandlerError:
     with pytest.raises(HandlerError) as caught:
         await performer.perform(work, timeout_s)
     return caught.value
@@ -278,7 +280,7 @@ async def test_a_call_that_ends_its_performer_each_time_is_not_repeated_for_ever
         work = task(b"fail UNAVAILABLE", execution_id=ExecutionId(b"\xf2" * 32))
         assert (await refused(performer, work, timeout_s=20)).reason is Reason.PERFORMER_CRASHED
         counted = replace(work, payload=b"count")
-        assert await performer.perform(counted, TIMEOUT_S) == str(1 + MAX_REPEATS + 1).encode()
+        assert await performer.perform(counted, TIMEOUT_S) == str(1 + MAX_RETRIES + 1).encode()
 
 
 # ── Over TLS ──────────────────────────────────────────────────────────────────────────────────────────

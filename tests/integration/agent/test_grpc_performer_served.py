@@ -12,7 +12,7 @@ from effort import PATIENCE
 from performer_work import TASK_HASH, phase, task, word
 
 from agent.performers.config import PerformerConfig
-from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer, request_of
+from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer, build_task_request
 from agent.performers.grpc_server import serving
 from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError, HandlerError
@@ -181,7 +181,7 @@ async def test_a_caller_that_gives_up_ends_the_handler(performer: GrpcPerformer,
 async def test_what_is_no_request_is_refused(
     port: int, task_id: bytes, payload: bytes, code: grpc.StatusCode
 ) -> None:
-    request = request_of(task(payload[:0]))
+    request = build_task_request(task(payload[:0]))
     request.task_id, request.payload = task_id, payload
     async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
         with pytest.raises(grpc.aio.AioRpcError) as caught:
@@ -197,7 +197,9 @@ async def test_it_says_that_it_serves_and_no_longer_and_ends_what_is_under_way(
     async with serving(python, "127.0.0.1:0", 30) as port:
         channel = grpc.aio.insecure_channel(f"127.0.0.1:{port}")
         assert await ask(channel, HEALTH, b"") == b"\x08\x01"
-        under_way = asyncio.create_task(ask(channel, EXECUTE_TASK, request_of(work).SerializeToString()))
+        under_way = asyncio.create_task(
+            ask(channel, EXECUTE_TASK, build_task_request(work).SerializeToString())
+        )
         await until_there(mark)
     assert (await under_way).endswith(work.payload.upper())
     with pytest.raises(grpc.aio.AioRpcError):

@@ -14,10 +14,10 @@ from effort import PATIENCE
 from foreign_performer import command
 from performer_work import phase, task
 
-from agent.performers.command import GUARD
+from agent.performers.command import WRAPPER_SCRIPT
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.restarts import launcher_of, supervised
+from agent.performers.restarts import open_launcher, supervised
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
@@ -53,7 +53,7 @@ async def start(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Start]:
 async def running(config: PerformerConfig) -> AsyncIterator[GrpcPerformer]:
     async with (
         GrpcPerformer.open(config) as performer,
-        launcher_of(config, OPERATOR) as launch,
+        open_launcher(config, OPERATOR) as launch,
         supervised(launch, performer, config),
     ):
         yield performer
@@ -205,7 +205,7 @@ async def test_it_ends_even_if_the_agent_is_killed() -> None:
     address = f"127.0.0.1:{await free_port()}"
     # All that a killed agent leaves is the closed end of a pipe.
     leash = await asyncio.create_subprocess_exec(
-        sys.executable, str(GUARD), *command(address), stdin=asyncio.subprocess.PIPE
+        sys.executable, str(WRAPPER_SCRIPT), *command(address), stdin=asyncio.subprocess.PIPE
     )
     await until(lambda: listens(address))
     assert leash.stdin is not None

@@ -16,7 +16,7 @@ from effort import PATIENCE
 from eth_hash.auto import keccak
 from structlog.testing import capture_logs
 
-from agent.performers.port import Reduction, Work
+from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from agent.performers.python_worker import THREADS
 from hourglass.cli.common.exit_codes import Exit, exit_code
@@ -163,9 +163,9 @@ def word(value: int) -> bytes:
     return value.to_bytes(32, "big", signed=True)
 
 
-def work(performer: PythonPerformer, phase: str, **results: int) -> Work:
+def work(performer: PythonPerformer, phase: str, **results: int) -> PerformerCall:
     (definition,) = performer.definition_hashes
-    return Work(
+    return PerformerCall(
         definition_hash=definition,
         execution_id=samples.EXECUTION,
         phase_index=PhaseIndex(PHASES.index(phase)),
@@ -439,7 +439,7 @@ async def test_a_handler_sees_the_event_that_its_phase_waited_for(start: Start) 
 async def test_the_code_says_how_often_a_condition_is_looked_at(start: Start) -> None:
     performer = await start()
     (definition,) = performer.definition_hashes
-    found = {name: performer.look_every_s(definition, PhaseIndex(PHASES.index(name))) for name in PHASES}
+    found = {name: performer.poll_interval_s(definition, PhaseIndex(PHASES.index(name))) for name in PHASES}
     assert found == dict.fromkeys(PHASES) | {"watched": 5}
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import samples
 
-from agent.performers.port import Work
+from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.testing.contract_answers import StubChain, contracts_of
+from hourglass.testing.contract_answers import StubChain, build_mock_contracts
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
@@ -66,7 +66,7 @@ class Endpoint(StubChain):
 
 async def test_they_read_side_by_side_and_nobody_signs_what_a_failed_read_made_of_it(tmp_path: Path) -> None:
     (tmp_path / "reads.py").write_text(SOURCE)
-    contracts = contracts_of(
+    contracts = build_mock_contracts(
         {
             TOKEN: {
                 "balance": 2**200,
@@ -80,7 +80,7 @@ async def test_they_read_side_by_side_and_nobody_signs_what_a_failed_read_made_o
 
         async def perform(phase: str, timeout_s: float = 20.0, is_told: bool = True) -> bytes:
             chain = ChainReader(BlockNumber(7), ChainTime(8), Endpoint(contracts, BlockNumber(7)))
-            work = Work(
+            work = PerformerCall(
                 definition_hash=definition,
                 execution_id=samples.EXECUTION,
                 phase_index=PhaseIndex(PHASES.index(phase)),

@@ -20,12 +20,12 @@ from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 ROOT = Path(__file__).parents[3]
-TICK_CONFLICT, PHASE_CONFLICT = (3, (0, 1)), (0, (FIRST_ROUND_AHEAD, 0))
+TICK_CONFLICT, PHASE_CONFLICT = (3, (0, 1)), (0, (FIRST_SPECULATIVE_ROUND, 0))
 SIGNED_BY_RELEASE = {
     "570094b8": {TICK_CONFLICT, PHASE_CONFLICT},
     "babd88a9": {TICK_CONFLICT, PHASE_CONFLICT},
@@ -108,7 +108,7 @@ async def signer_process(code: Path, folder: Path) -> AsyncIterator[RemoteSigner
         cwd=code,
         env={**os.environ, "PYTHONPATH": str(code)},
         stdout=subprocess.PIPE,
-        process_group=group_of_this_process(),
+        process_group=child_process_group(),
     )
     try:
         assert process.stdout is not None
@@ -126,7 +126,7 @@ def conflicts_signed(signer: RemoteSigner) -> set[tuple[int, tuple[int, int]]]:
         slot = samples.SLOT._replace(tick=Tick(tick), round=Round(round))
         signer.attest(samples.unsigned(result, slot=slot, ecdsa_domain=bytes(32)))
 
-    signer.vouch(ChainTime(samples.STARTED_AT - 1), 0)
+    signer.check_freshness(ChainTime(samples.STARTED_AT - 1), 0)
     signed = set()
     for tick, rounds in (TICK_CONFLICT, PHASE_CONFLICT):
         sign(b"one", tick, rounds[0])
@@ -158,7 +158,7 @@ async def test_released_signer_signs_conflicts_and_cannot_serve_a_committed_oper
 def test_released_agent_signs_two_results_of_a_handler_that_is_not_deterministic(tmp_path: Path) -> None:
     code = unpack("f1ac5e8d", tmp_path)
     signed = subprocess.check_output([sys.executable, "-c", SPECULATING_AGENT], cwd=code, text=True)
-    assert signed.splitlines() == [str([(FIRST_ROUND_AHEAD, b"a"), (0, b"b")])] * 2
+    assert signed.splitlines() == [str([(FIRST_SPECULATIVE_ROUND, b"a"), (0, b"b")])] * 2
 
 
 async def test_current_signer_signs_no_conflict_and_a_downgrade_stops_signing(tmp_path: Path) -> None:

@@ -21,15 +21,21 @@ from hypothesis import strategies as st
 
 import agent.signer.server
 from agent.config import SignerConfig
-from agent.journal.interchange import decode_journal, encode_journal, merge, page_of
+from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
-from agent.signer.port import AHEAD_S
+from agent.signer.port import MAX_CLOCK_SKEW_S
 from agent.signer.server import MAX_CONNECTIONS, SigningService, serving
 from agent.signer.signer import OperatorKeys, Signer
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
-from agent.signer.wire import Failed, Noted, NoteTime, Question, encode_answer
+from agent.signer.wire import (
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    SignerRequest,
+    encode_response,
+)
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import LocalBlsSigner, verify
 from hourglass.certificate.digests import certificate_digest, message_hash
@@ -106,7 +112,7 @@ async def attest(remote: RemoteSigner, result: bytes, slot: Slot = samples.SLOT)
 
 async def test_it_signs_what_the_agent_s_own_signer_would_and_remembers(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
-        assert await asyncio.to_thread(remote.vouch, NOW, 0), "its journal is new"
+        assert await asyncio.to_thread(remote.check_freshness, NOW, 0), "its journal is new"
         assert await attest(remote, b"a") == samples.attestation(0, b"a")
         seen = await asyncio.to_thread(remote.observe, samples.unsigned_observation(b"\x01"))
         again = await asyncio.to_thread(remote.observe, samples.unsigned_observation(b"\x02"))
@@ -124,13 +130,13 @@ async def test_an_agent_learns_which_keys_it_has_and_can_warn_of_those_that_do_n
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
         with Journal.open(tmp_path / "another") as journal:
             own = Signer(journal, samples.operator_keys(0)).public_keys
-        assert await asyncio.to_thread(remote.ask_keys) == own != {}
+        assert await asyncio.to_thread(remote.fetch_keys) == own != {}
         assert remote.public_keys == {}, "it may be given others: nothing is refused for their sake"
 
 
 async def test_two_agents_that_ask_one_signer_get_one_digest(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as first, client(asked_by(tmp_path)) as second:
-        await asyncio.to_thread(first.vouch, NOW, 0)
+        await asyncio.to_thread(first.check_freshness, NOW, 0)
         for round in range(8):
             slot = samples.SLOT._replace(round=Round(round))
             answers = await asyncio.gather(
@@ -163,7 +169,7 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
             serving(settings_of(tmp_path), signer, lambda: float(NOW)),
             client(asked_by(tmp_path)) as remote,
         ):
-            await asking(agent, remote.vouch, NOW, 0)
+            await asking(agent, remote.check_freshness, NOW, 0)
             signing = [
                 asking(agent, remote.attest, samples.unsigned(b"a", slot=one, began=BEGAN))
                 for one in (samples.SLOT._replace(round=Round(round)) for round in range(20))
@@ -180,7 +186,7 @@ async def test_after_a_restart_it_signs_nothing_before_it_knows_the_chain_s_time
     async with AsyncExitStack() as stack:
         async with server(tmp_path):
             remote = await stack.enter_async_context(client(asked_by(tmp_path)))
-            await asyncio.to_thread(remote.vouch, NOW, 0)
+            await asyncio.to_thread(remote.check_freshness, NOW, 0)
             signed = await attest(remote, b"a")
         with pytest.raises(SignerError) as gone:
             await attest(remote, b"a")
@@ -190,7 +196,7 @@ async def test_after_a_restart_it_signs_nothing_before_it_knows_the_chain_s_time
             with pytest.raises(SignerError) as early:
                 await attest(remote, b"a")
             assert early.value.reason is Reason.BELOW_WATERMARK
-            await asyncio.to_thread(remote.stay_alive, NOW)
+            await asyncio.to_thread(remote.record_heartbeat, NOW)
             assert await attest(remote, b"a") == signed, "on a new connection, without anybody's help"
             with pytest.raises(SignerError) as refused:
                 await attest(remote, b"b")
@@ -199,9 +205,9 @@ async def test_after_a_restart_it_signs_nothing_before_it_knows_the_chain_s_time
 
 async def test_a_signer_that_was_long_away_signs_nothing_that_began_meanwhile(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
-        await asyncio.to_thread(remote.vouch, NOW, 0)
+        await asyncio.to_thread(remote.check_freshness, NOW, 0)
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
-        await asyncio.to_thread(remote.stay_alive, ChainTime(NOW + 3_600))
+        await asyncio.to_thread(remote.record_heartbeat, ChainTime(NOW + 3_600))
         with pytest.raises(SignerError) as refused:
             await attest(remote, b"a")
         assert refused.value.reason is Reason.BELOW_WATERMARK
@@ -257,7 +263,7 @@ async def test_over_tls_both_sides_show_who_they_are(tmp_path: Path) -> None:
             )
             try:
                 async with client(config) as remote:
-                    await asyncio.to_thread(remote.vouch, NOW, 0)
+                    await asyncio.to_thread(remote.check_freshness, NOW, 0)
                     assert await attest(remote, b"a") == samples.attestation(0, b"a")
             except SignerError as error:
                 return error.reason
@@ -270,7 +276,7 @@ async def test_over_tls_both_sides_show_who_they_are(tmp_path: Path) -> None:
 
 async def test_who_speaks_another_language_is_told_so_and_nobody_else_suffers(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
-        await asyncio.to_thread(remote.vouch, NOW, 0)
+        await asyncio.to_thread(remote.check_freshness, NOW, 0)
         for said in (
             b"GET / HTTP/1.1\r\n\r\n",
             struct.pack(">I", 2**31) + b"\x00",
@@ -287,7 +293,7 @@ async def test_who_speaks_another_language_is_told_so_and_nobody_else_suffers(tm
 async def test_connections_have_a_bound_and_silent_ones_an_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(agent.signer.server, "IDLE_S", 2.0 * PATIENCE)
+    monkeypatch.setattr(agent.signer.server, "IDLE_TIMEOUT_S", 2.0 * PATIENCE)
     async with server(tmp_path):
         opened = [
             await asyncio.open_unix_connection(tmp_path / "signer.sock") for _ in range(MAX_CONNECTIONS + 1)
@@ -304,7 +310,7 @@ async def test_connections_have_a_bound_and_silent_ones_an_end(
 
 async def test_a_false_signer_is_not_believed(tmp_path: Path) -> None:
     """It answers every question with an attestation of another result, or with an observation of another slot."""
-    lies = [encode_answer(samples.attestation(0, b"another"))] * 4
+    lies = [encode_response(samples.attestation(0, b"another"))] * 4
 
     async def lie(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1)
@@ -319,13 +325,13 @@ async def test_a_false_signer_is_not_believed(tmp_path: Path) -> None:
             lambda: remote.attest(ATTEST),
             lambda: remote.observe(samples.unsigned_observation(b"\x01")),
             lambda: remote.recall(samples.OBSERVATION_SLOT),
-            lambda: remote.vouch(NOW, 0),
+            lambda: remote.check_freshness(NOW, 0),
         )
         for ask in asking:
             with pytest.raises(SignerError) as refused:
                 await asyncio.to_thread(ask)
             assert refused.value.reason is Reason.SIGNER_FALSE
-        lies.append(encode_answer(samples.observation_message(0, 1)))
+        lies.append(encode_response(samples.observation_message(0, 1)))
         with pytest.raises(SignerError) as refused:
             await asyncio.to_thread(
                 remote.observe,
@@ -382,7 +388,7 @@ ASKED = st.one_of(
         st.just(samples.INPUTS),
         st.binary(max_size=2),
     ),
-    st.builds(NoteTime, st.integers(0, NOW + 2 * AHEAD_S).map(ChainTime)),
+    st.builds(HeartbeatRequest, st.integers(0, NOW + 2 * MAX_CLOCK_SKEW_S).map(ChainTime)),
 )
 
 
@@ -404,15 +410,15 @@ ATTEST = samples.unsigned(b"a", began=BEGAN)
         ),
     ],
 )
-def test_what_is_not_this_operator_s_to_sign_is_refused(question: Question, why: str) -> None:
+def test_what_is_not_this_operator_s_to_sign_is_refused(question: SignerRequest, why: str) -> None:
     service = SigningService(
         settings_of(Path("none")), Signer(MemoryJournal(), samples.operator_keys(0)), lambda: float(NOW)
     )
-    service.answer(NoteTime(NOW))
-    assert isinstance(service.answer(ATTEST), Attestation)
-    assert isinstance(service.answer(replace(ATTEST, slot=TASK)), Attestation)
-    refused = service.answer(question)
-    assert isinstance(refused, Failed)
+    service.handle(HeartbeatRequest(NOW))
+    assert isinstance(service.handle(ATTEST), Attestation)
+    assert isinstance(service.handle(replace(ATTEST, slot=TASK)), Attestation)
+    refused = service.handle(question)
+    assert isinstance(refused, ErrorResponse)
     assert refused.reason_code == Reason.SIGNER_REFUSED.code
     assert why in refused.detail
 
@@ -420,16 +426,16 @@ def test_what_is_not_this_operator_s_to_sign_is_refused(question: Question, why:
 @settings(max_examples=60)
 @given(st.lists(ASKED, max_size=60))
 def test_whatever_a_hostile_agent_asks_no_two_digests_of_one_phase_or_task_are_signed(
-    asked: list[Question],
+    asked: list[SignerRequest],
 ) -> None:
     service = SigningService(
         settings_of(Path("none")), Signer(MemoryJournal(), samples.operator_keys(0)), lambda: float(NOW)
     )
-    assert isinstance(service.answer(NoteTime(NOW)), Noted)
+    assert isinstance(service.handle(HeartbeatRequest(NOW)), HeartbeatResponse)
     signed: dict[object, bytes] = {}
     public = samples.KEYS[0].public_key(samples.BACKEND).g2
     for question in asked:
-        answer = service.answer(question)
+        answer = service.handle(question)
         if not isinstance(answer, Attestation):
             continue
         slot = answer.slot
@@ -450,11 +456,11 @@ def test_no_agent_keeps_its_signer_s_journal_from_being_moved(tmp_path: Path) ->
         service = SigningService(
             settings_of(Path("none")), Signer(old, samples.operator_keys(0)), lambda: float(NOW)
         )
-        service.answer(NoteTime(NOW))
+        service.handle(HeartbeatRequest(NOW))
         for phase in range(2):
             slot = samples.SLOT._replace(phase_index=PhaseIndex(phase), attempt=Attempt(0))
-            service.answer(samples.unsigned(slot=slot, began=BEGAN))
-        file = b"".join(encode_journal(page_of(ME, old, *old.everything())))
+            service.handle(samples.unsigned(slot=slot, began=BEGAN))
+        file = b"".join(encode_journal(journal_contents(ME, old, *old.iter_contents())))
         for _ in range(2):
             merge(decode_journal(file), new)
 
@@ -463,7 +469,7 @@ def test_a_time_far_ahead_is_not_noted_so_that_no_agent_can_stop_a_signer_for_go
     service = SigningService(
         settings_of(Path("none")), Signer(MemoryJournal(), samples.operator_keys(0)), lambda: float(NOW)
     )
-    refused = service.answer(NoteTime(ChainTime(NOW + AHEAD_S + 1)))
-    assert isinstance(refused, Failed)
+    refused = service.handle(HeartbeatRequest(ChainTime(NOW + MAX_CLOCK_SKEW_S + 1)))
+    assert isinstance(refused, ErrorResponse)
     assert refused.reason_code == Reason.SIGNER_REFUSED.code
-    assert service.answer(NoteTime(ChainTime(NOW + AHEAD_S))) == Noted(True)
+    assert service.handle(HeartbeatRequest(ChainTime(NOW + MAX_CLOCK_SKEW_S))) == HeartbeatResponse(True)

@@ -52,7 +52,7 @@ class Contract:
             except Exception as error:
                 assert "revert" in str(error).lower() or "Refused" in type(error).__name__, error
                 return False
-        return all(self.codec.answer("trySignatureVerification", bytes.fromhex(answer[2:])))
+        return all(self.codec.decode_result("trySignatureVerification", bytes.fromhex(answer[2:])))
 
 
 @pytest.fixture

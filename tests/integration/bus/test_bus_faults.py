@@ -19,8 +19,8 @@ from structlog.testing import capture_logs
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.nats_connection import SILENCE_S
-from hourglass.bus.node_health import look_at_server
+from hourglass.bus.nats_connection import HEARTBEAT_TIMEOUT_S
+from hourglass.bus.node_health import inspect_server
 from hourglass.bus.port import Delivery, StreamSpec
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -44,7 +44,7 @@ class Wire:
     flows: asyncio.Event = field(default_factory=asyncio.Event)
     parted: list[asyncio.Event] = field(default_factory=list)
 
-    def part(self) -> None:
+    def min_share(self) -> None:
         """What is connected now never hears of the other side again, and is not told so; who connects anew does."""
         self.flows.clear()
         self.parted.append(self.flows)
@@ -55,10 +55,10 @@ class Wire:
         """One connection, until either side ends it."""
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self.server_port)
         await asyncio.gather(
-            self._say(from_node, to_server), self._hear(from_server, to_node), return_exceptions=True
+            self._respond(from_node, to_server), self._hear(from_server, to_node), return_exceptions=True
         )
 
-    async def _say(self, from_node: asyncio.StreamReader, to_server: asyncio.StreamWriter) -> None:
+    async def _respond(self, from_node: asyncio.StreamReader, to_server: asyncio.StreamWriter) -> None:
         while data := await from_node.read(65_536):
             to_server.write(data)
         to_server.close()
@@ -152,7 +152,7 @@ async def test_a_full_stream_lets_go_of_its_oldest_messages_and_takes_new_ones(t
         async with hearing(bus) as heard:
             await until(heard, {6, 7, 8, 9})
         kept = [one.at async for one in bus.read("WORK", ("work.>",))]
-        assert await bus.remembers_since("WORK") == pytest.approx(kept[0], abs=1e-3)
+        assert await bus.history_complete_since("WORK") == pytest.approx(kept[0], abs=1e-3)
 
 
 async def test_a_server_whose_disk_is_full_is_said_to_be_and_nodes_go_on_after_its_restart(
@@ -215,7 +215,7 @@ async def test_fast_server_clock_ages_no_live_message(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a reconnect, a server whose clock is an hour ahead reports the stream's state."""
-    stream_seen = NatsBus.stream_seen
+    stream_seen = NatsBus.fetch_stream_info
 
     async def an_hour_ahead(bus: NatsBus, stream: str) -> dict[str, Any]:
         state = await stream_seen(bus, stream)
@@ -232,11 +232,11 @@ async def test_fast_server_clock_ages_no_live_message(
         clock = asyncio.get_running_loop().time
         began = clock()
         async with hearing(reader) as heard:
-            while (consumer := reader.listening.get("reader")) is None or consumer.pulls is None:
+            while (consumer := reader.active_consumers.get("reader")) is None or consumer.pulls is None:
                 await asyncio.sleep(0.01)
             await publish(bus, 1)
             await until(heard, {1})
-            monkeypatch.setattr(NatsBus, "stream_seen", an_hour_ahead)
+            monkeypatch.setattr(NatsBus, "fetch_stream_info", an_hour_ahead)
             wire.flows.clear()
             await reader.client.close()
             while consumer.pulls is not None:
@@ -309,7 +309,7 @@ async def test_a_connection_that_has_died_without_a_word_is_replaced(
         async with hearing(reader) as heard:
             await publish(bus, 1)
             await until(heard, {1})
-            wire.part()
+            wire.min_share()
             await publish(bus, 2)
             await until(heard, {1, 2})
 
@@ -425,10 +425,13 @@ async def test_what_the_bus_remembers_is_told_also_when_the_server_is_busy_for_a
 
         async def falters() -> None:
             wire.flows.clear()
-            await asyncio.sleep(SILENCE_S + 0.5)
+            await asyncio.sleep(HEARTBEAT_TIMEOUT_S + 0.5)
             wire.flows.set()
 
-        for ask in (partial(observer.last_seen, "WORK", "reader"), partial(observer.remembers_since, "WORK")):
+        for ask in (
+            partial(observer.consumer_state, "WORK", "reader"),
+            partial(observer.history_complete_since, "WORK"),
+        ):
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(falters())
                 await asyncio.sleep(0)
@@ -465,13 +468,16 @@ async def test_servers_without_a_leader_are_not_taken_to_know_no_agent(
             return replace(answer, data=unanswered.pop()) if unanswered else answer
 
         monkeypatch.setattr(observer.client, "request", ask_server)
-        for ask in (partial(observer.last_seen, "WORK", "reader"), partial(observer.remembers_since, "WORK")):
+        for ask in (
+            partial(observer.consumer_state, "WORK", "reader"),
+            partial(observer.history_complete_since, "WORK"),
+        ):
             unanswered.append(json.dumps({"error": leaderless}).encode())
             assert await ask() is not None
             assert not unanswered
         unanswered.append(json.dumps({"error": leaderless}).encode())
         with pytest.raises(BusError) as refusal:
-            await look_at_server(observer, ("WORK",))
+            await inspect_server(observer, ("WORK",))
         assert refusal.value.reason is Reason.BUS_UNREACHABLE
 
 

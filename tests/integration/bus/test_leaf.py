@@ -27,7 +27,7 @@ from secured_bus import (
 )
 
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.node_health import forbidden
+from hourglass.bus.node_health import find_denied_subjects
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
@@ -85,8 +85,8 @@ async def test_a_site_s_nodes_work_with_a_cluster(tmp_path: Path, behind: tuple[
 async def test_a_node_behind_a_site_s_server_learns_what_it_may_do(sites: Sites) -> None:
     """The link does not say that nobody listens on a subject, so some questions are never answered."""
     await sites.alice.check(STREAMS, agent(ALICE).access)
-    assert await forbidden(sites.alice, agent(ALICE).access) == ()
-    assert any(BOB.hex() in one for one in await forbidden(sites.alice, agent(BOB).access))
+    assert await find_denied_subjects(sites.alice, agent(ALICE).access) == ()
+    assert any(BOB.hex() in one for one in await find_denied_subjects(sites.alice, agent(BOB).access))
 
 
 async def test_a_site_that_was_away_hears_what_was_said_meanwhile(sites: Sites) -> None:

@@ -18,8 +18,8 @@ from secured_bus import (
     secured_bus,
 )
 
-from hourglass.bus.node_health import forbidden, look_at_server
-from hourglass.bus.permissions import names_account
+from hourglass.bus.node_health import find_denied_subjects, inspect_server
+from hourglass.bus.permissions import is_v2_ack_subject
 from hourglass.workflow.identifiers import OperatorSetId
 from messages.node_permissions import STREAM_NAMES, agent_access, aggregator_access
 from messages.subjects import STREAMS, agent_consumer, aggregator_consumer
@@ -35,16 +35,18 @@ async def bus(tmp_path: Path) -> AsyncIterator[SecuredBus]:
 
 async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> None:
     alice, anne = await bus.connect(agent(ALICE)), await bus.connect(aggregator())
-    assert (await look_at_server(alice, STREAM_NAMES)).lacks == STREAM_NAMES
-    assert await forbidden(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
-    assert (await look_at_server(alice, STREAM_NAMES)).lacks == STREAM_NAMES, "it may make them, and has not"
+    assert (await inspect_server(alice, STREAM_NAMES)).missing_streams == STREAM_NAMES
+    assert await find_denied_subjects(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
+    assert (await inspect_server(alice, STREAM_NAMES)).missing_streams == STREAM_NAMES, (
+        "it may make them, and has not"
+    )
     await anne.ensure_streams(STREAMS)
     async with hearing(alice, "PHASES", agent_consumer(ALICE)) as heard:
         await anne.publish(request(), b"first")
         assert await next_of(heard) == (request(), b"first")
     await anne.publish(request(), b"second")
-    assert await forbidden(alice, agent_access(ALICE, (SET,))) == ()
-    assert await forbidden(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
+    assert await find_denied_subjects(alice, agent_access(ALICE, (SET,))) == ()
+    assert await find_denied_subjects(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
     async with hearing(alice, "PHASES", agent_consumer(ALICE)) as heard:
         assert await next_of(heard) == (request(), b"second"), "the consumer's own, still"
     async with hearing(anne, "RESPONSES", aggregator_consumer(AGGREGATOR)) as heard:
@@ -55,10 +57,10 @@ async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> Non
 async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:
     alice, anne = await bus.connect(agent(ALICE)), await bus.connect(aggregator())
     await anne.ensure_streams(STREAMS)
-    refused = await forbidden(alice, agent_access(ALICE, (SET, OTHER_SET)))
+    refused = await find_denied_subjects(alice, agent_access(ALICE, (SET, OTHER_SET)))
     assert [one.split(".")[0] for one in refused] == ["observe", "attest", "refuse"]
     assert all("-2." in one for one in refused)
-    as_anne = await forbidden(alice, aggregator_access(AGGREGATOR, (SET,)))
+    as_anne = await find_denied_subjects(alice, aggregator_access(AGGREGATOR, (SET,)))
     assert f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer(AGGREGATOR)}" in as_anne
 
 
@@ -69,7 +71,7 @@ async def test_what_a_node_can_do_without_is_not_called_forbidden(bus: SecuredBu
     users.write_text("".join(line for line in lines if f"{consumer}-" not in line))
     await bus.server.reload()
     alice = await bus.connect(agent(ALICE))
-    assert await forbidden(alice, agent_access(ALICE, (SET,))) == ()
+    assert await find_denied_subjects(alice, agent_access(ALICE, (SET,))) == ()
 
 
 async def test_settings_that_know_no_acknowledgements_of_nats_2_16_are_noticed_before(
@@ -79,17 +81,17 @@ async def test_settings_that_know_no_acknowledgements_of_nats_2_16_are_noticed_b
     lines = users.read_text().splitlines(keepends=True)
     users.write_text("".join(line for line in lines if "$JS.ACK.*.*" not in line))
     await bus.server.reload()
-    refused = await forbidden(await bus.connect(agent(ALICE)), agent_access(ALICE, (SET,)))
+    refused = await find_denied_subjects(await bus.connect(agent(ALICE)), agent_access(ALICE, (SET,)))
     assert len(refused) == 2
-    assert all(map(names_account, refused))
+    assert all(map(is_v2_ack_subject, refused))
 
 
 async def test_a_server_s_certificate_and_clock_are_seen(bus: SecuredBus) -> None:
     anne = await bus.connect(aggregator())
     await anne.ensure_streams(STREAMS)
-    seen = await look_at_server(anne, STREAM_NAMES)
-    ends = await anne.certified_until()
-    assert (seen.lacks, seen.on_disk) == ((), ("PHASES",))
+    seen = await inspect_server(anne, STREAM_NAMES)
+    ends = await anne.certificate_expiry()
+    assert (seen.missing_streams, seen.on_disk) == ((), ("PHASES",))
     assert seen.clock is not None
     assert ends is not None
     assert 364 < (ends - seen.clock) / 86_400 < 366

@@ -29,9 +29,9 @@ from structlog.testing import capture_logs
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
-from hourglass.bus.stream_repair import MAJORITY_S, STUCK_S
+from hourglass.bus.stream_repair import MAJORITY_GRACE_S, STUCK_S
 from hourglass.errors import BusError
-from hourglass.monitoring.probe import complaint
+from hourglass.monitoring.probe import check_node
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
@@ -56,7 +56,7 @@ class Cluster:
     logs: list[Any]
 
     async def responses(self) -> dict[str, Any]:
-        state = await self.alice.retry(lambda: self.alice.stream_seen("RESPONSES"), limit_s=ELECTION_S)
+        state = await self.alice.retry(lambda: self.alice.fetch_stream_info("RESPONSES"), limit_s=ELECTION_S)
         assert state is not None
         return state
 
@@ -75,7 +75,7 @@ class Cluster:
     async def until_healthy(self, name: str) -> None:
         (port,) = (server.monitor_port for server in self.bus.place.servers if server.name == name)
         async with asyncio.timeout(ELECTION_S):
-            while await asyncio.to_thread(complaint, f"http://127.0.0.1:{port}/healthz") is not None:
+            while await asyncio.to_thread(check_node, f"http://127.0.0.1:{port}/healthz") is not None:
                 await asyncio.sleep(0.1)
 
     @property
@@ -152,7 +152,7 @@ async def test_answers_arrive_again_while_the_third_server_stays_down(
 async def test_losing_one_server_keeps_the_stored_answers(running: Cluster) -> None:
     created = (await running.responses())["created"]
     await (await running.leader_first())[0].kill()
-    await asyncio.sleep(STUCK_S + MAJORITY_S)
+    await asyncio.sleep(STUCK_S + MAJORITY_GRACE_S)
     await running.until_answers_arrive()
     assert (await running.responses())["created"] == created
 

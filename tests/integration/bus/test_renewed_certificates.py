@@ -9,7 +9,7 @@ from secured_bus import ALICE, ELECTION_S, agent, aggregator, cluster, request, 
 from typer.testing import CliRunner
 
 from hourglass.bus.server_files import ServerFiles
-from hourglass.bus.shown_certificate import certificate_end
+from hourglass.bus.shown_certificate import earliest_certificate_expiry
 from hourglass.cli.app import app
 from hourglass.cli.bus.saved_options import BusOptions, save_options
 from hourglass.errors import ConfigError
@@ -23,7 +23,7 @@ async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_
         save_options(tmp_path, BusOptions(port=bus.server.port))
         anne = await bus.connect(aggregator())
         await anne.ensure_streams(STREAMS)
-        before = await anne.certified_until()
+        before = await anne.certificate_expiry()
         await asyncio.sleep(1)  # Certificates count whole seconds.
 
         renewed = await asyncio.to_thread(
@@ -31,7 +31,7 @@ async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_
         )
 
         assert "The server has reloaded it." in renewed.output
-        after = await anne.certified_until()
+        after = await anne.certificate_expiry()
         assert before is not None
         assert after is not None
         assert after > before
@@ -48,7 +48,7 @@ async def test_the_servers_of_a_cluster_reload_theirs_and_still_admit_each_other
     async with secured_bus(tmp_path, place=await cluster()) as bus:
         anne = await bus.connect(aggregator(), publish_timeout_s=ELECTION_S)
         await anne.ensure_streams(STREAMS)
-        before = await anne.certified_until()
+        before = await anne.certificate_expiry()
         later = datetime.now(UTC) + timedelta(minutes=30)
         ServerFiles.open(tmp_path, bus.place, later).renew()
         for server in bus.servers.values():
@@ -56,7 +56,7 @@ async def test_the_servers_of_a_cluster_reload_theirs_and_still_admit_each_other
         assert before is not None
         for server in bus.servers.values():
             alone = anne.config.model_copy(update={"url": server.url})
-            assert (await certificate_end(alone) or 0) > before + 1_700
+            assert (await earliest_certificate_expiry(alone) or 0) > before + 1_700
         assert anne.client.stats["reconnects"] == 0
 
         first, *_ = bus.servers.values()

@@ -31,14 +31,21 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import inbox_prefix
 from hourglass.bus.nats_consumer import ACK_WAIT_S
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.permissions import consume, consumer_of, inbox_of, make_reader, pull, reader_of
+from hourglass.bus.permissions import (
+    consumer_name,
+    durable_create_subject,
+    inbox_of,
+    pull_subject,
+    reader_create_subject,
+    reader_name,
+)
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
 from messages.subjects import STREAMS, agent_consumer, aggregator_consumer
-from messages.wire import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
+from messages.wire import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 
 TLS = Path(__file__).parents[2] / "tls"
 NEVER_S = 600.0
@@ -63,12 +70,12 @@ async def refusal(deed: Awaitable[Any]) -> BusError:
 
 async def ask(node: NatsBus, subject: str) -> None:
     """As a program of the node's owner could, with the same key."""
-    async with node.refusals.raised(subject):
+    async with node.refusals.raise_on_rejection(subject):
         await node.client.request(subject, b"{}", timeout=NEVER_S)
 
 
 async def listen(node: NatsBus, subject: str) -> None:
-    async with node.refusals.raised():
+    async with node.refusals.raise_on_rejection():
         await node.client.subscribe(subject)
         await asyncio.sleep(NEVER_S)
 
@@ -97,7 +104,7 @@ async def test_acknowledgements_arrive_as_nats_2_16_wants_them(tmp_path: Path, i
         async with hearing(alice, "PHASES", ALICE_S) as requests:
             await asking.publish(request(), b"work")
             assert await next_of(requests) == (request(), b"work")
-            name = consumer_of(ALICE_S, inbox_prefix(alice.config))
+            name = consumer_name(ALICE_S, inbox_prefix(alice.config))
             async with asyncio.timeout(PATIENCE_S):
                 while (await console.jetstream.consumer_info("PHASES", name)).num_ack_pending:
                     await asyncio.sleep(0.05)
@@ -165,7 +172,7 @@ async def test_an_operator_touches_no_stream_and_no_consumer_but_its_own(
 async def test_an_operator_says_nothing_longer_than_an_answer(bus: SecuredBus) -> None:
     asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE), publish_timeout_s=1.0)
     await asking.ensure_streams(STREAMS)
-    await alice.publish(answer(ALICE), bytes(MAX_ANSWER_BYTES))
+    await alice.publish(answer(ALICE), bytes(MAX_RESPONSE_BYTES))
     with pytest.raises(BusError):
         await alice.publish(answer(ALICE), bytes(MAX_MESSAGE_BYTES))
     await asking.publish(request(), bytes(MAX_MESSAGE_BYTES))
@@ -212,9 +219,9 @@ async def test_an_observer_reads_what_was_said_before_it_came_and_takes_it_from_
     await asking.publish(request("task"), b"more")
     for _ in range(2):
         assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"work", b"more"]
-    assert await console.last_seen("PHASES", agent_consumer(ALICE)) is None, "it may ask"
-    assert await console.remembers_since("RESPONSES") is not None
-    assert (await refusal(asking.last_seen("PHASES", agent_consumer(ALICE)))).reason is Reason.BUS_DENIED
+    assert await console.consumer_state("PHASES", agent_consumer(ALICE)) is None, "it may ask"
+    assert await console.history_complete_since("RESPONSES") is not None
+    assert (await refusal(asking.consumer_state("PHASES", agent_consumer(ALICE)))).reason is Reason.BUS_DENIED
     theirs = f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer(AGGREGATOR)}"
     assert (await refusal(ask(console, theirs))).reason is Reason.BUS_DENIED
 
@@ -265,11 +272,11 @@ async def test_no_operator_has_the_server_use_up_what_others_are_to_hear(bus: Se
         await next_of(requests)
         await next_of(answers)
         if way == "unasked":
-            theirs = pull("RESPONSES", aggregator_consumer(AGGREGATOR))
+            theirs = pull_subject("RESPONSES", aggregator_consumer(AGGREGATOR))
             again = {"ack_wait": 10_000_000, "deliver_subject": theirs}
             await pull_into(alice, agent(ALICE), inbox_prefix(alice.config), ack_policy="explicit", **again)
         else:
-            await pull_into(alice, agent(ALICE), pull("PHASES", BOB_S), ack_policy="explicit")
+            await pull_into(alice, agent(ALICE), pull_subject("PHASES", BOB_S), ack_policy="explicit")
         for number in range(5):
             await asking.publish(request(), b"%d" % number)
             await bob.publish(answer(BOB), b"%d" % number)
@@ -304,7 +311,7 @@ async def test_an_observer_sees_when_a_node_last_took_a_message_also_after_a_cha
             await asking.publish(request(), b"%d" % number)
             while (await next_of(requests))[1] != b"%d" % number:
                 pass
-        seen = await console.last_seen("PHASES", BOB_S)
+        seen = await console.consumer_state("PHASES", BOB_S)
         assert seen is not None
         took.append(seen.last or 0.0)
         seed = tmp_path / "another.nk"
@@ -318,14 +325,14 @@ async def pull_into(node: NatsBus, who: BusMember, subject: str, **config: Any) 
     """Have the server hand over what this node may read, on a subject that is not its own."""
     if who.access.consumers:
         ((_, name),) = who.access.consumers
-        made, config = consume("PHASES", name), {"durable_name": name, **config}
+        made, config = durable_create_subject("PHASES", name), {"durable_name": name, **config}
     else:
-        name = reader_of(inbox_prefix(node.config))
-        made, config = make_reader("PHASES", name), {"name": name, **config}
+        name = reader_name(inbox_prefix(node.config))
+        made, config = reader_create_subject("PHASES", name), {"name": name, **config}
     wanted = {"stream_name": "PHASES", "config": {"ack_policy": "none", **config}}
     told = await node.client.request(made, json.dumps(wanted).encode(), timeout=PATIENCE_S)
     assert "error" not in json.loads(told.data)
-    await node.client.publish(pull("PHASES", name), b'{"batch": 100, "no_wait": true}', reply=subject)
+    await node.client.publish(pull_subject("PHASES", name), b'{"batch": 100, "no_wait": true}', reply=subject)
     await node.client.flush()
     await asyncio.sleep(SETTLED_S)
 
@@ -437,7 +444,7 @@ async def test_operators_wait_for_a_wiped_bus_until_an_aggregator_has_made_it_ag
         await asking.publish(request(), b"before")
         await next_of(requests)
         await bus.server.kill()
-        bus.server.forget()
+        bus.server.delete_store()
         await bus.server.up()
         error = await refusal(alice.publish(answer(ALICE), b"too early"))
         assert error.reason is Reason.BUS_UNREACHABLE
@@ -465,8 +472,8 @@ async def test_who_has_left_is_cut_off_and_who_stays_notices_nothing(bus: Secure
 async def test_who_is_let_in_again_goes_on_without_a_restart(
     bus: SecuredBus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("hourglass.bus.nats_consumer.REFUSED_RETRY_S", 0.1)
-    monkeypatch.setattr("hourglass.bus.nats_client.REFUSED_RETRY_S", 0.1)
+    monkeypatch.setattr("hourglass.bus.nats_consumer.REJECTED_RETRY_DELAY_S", 0.1)
+    monkeypatch.setattr("hourglass.bus.nats_client.REJECTED_RETRY_DELAY_S", 0.1)
     asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
     await asking.ensure_streams(STREAMS)
     async with hearing(bob, "PHASES", BOB_S) as his:

@@ -22,11 +22,11 @@ from structlog.testing import capture_logs
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.permissions import create, update
-from hourglass.cli.doctor.bus import bus_answers
+from hourglass.bus.permissions import stream_create_subject, stream_update_subject
+from hourglass.cli.doctor.bus import check_bus_server
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.testing.nats_server import NatsServer
-from messages.subjects import MAX_ANSWERS_PER_SUBJECT, RESPONSES, STREAMS, aggregator_consumer
+from messages.subjects import MAX_RESPONSES_PER_SUBJECT, RESPONSES, STREAMS, aggregator_consumer
 
 AS_RELEASED = {
     "name": "RESPONSES",
@@ -50,7 +50,7 @@ async def configure(node: NatsBus, subject: str) -> dict[str, Any]:
 
 
 async def settings(node: NatsBus) -> dict[str, Any]:
-    found = await node.stream_seen(RESPONSES.name)
+    found = await node.fetch_stream_info(RESPONSES.name)
     assert found is not None
     config: dict[str, Any] = found["config"]
     return config
@@ -59,7 +59,7 @@ async def settings(node: NatsBus) -> dict[str, Any]:
 async def test_a_stream_on_the_disk_moves_to_memory_while_nodes_use_it(tmp_path: Path) -> None:
     async with secured_bus(tmp_path) as bus:
         asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
-        assert "error" not in await configure(asking, create(RESPONSES.name))
+        assert "error" not in await configure(asking, stream_create_subject(RESPONSES.name))
         assert (await settings(asking))["storage"] == "file"
         async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
             await alice.publish(answer(ALICE), b"before")
@@ -79,7 +79,7 @@ async def test_nodes_of_earlier_releases_find_nothing_to_change(tmp_path: Path) 
         await asking.ensure_streams(STREAMS)
         found = await settings(asking)
         assert {name: found[name] for name in FIELDS} == {name: AS_RELEASED[name] for name in FIELDS}
-        assert "error" in await configure(asking, update(RESPONSES.name))
+        assert "error" in await configure(asking, stream_update_subject(RESPONSES.name))
 
 
 async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_disk(tmp_path: Path) -> None:
@@ -89,7 +89,7 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         users.write_text("".join(line for line in lines if "STREAM.DELETE" not in line))
         await bus.server.reload()
         asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
-        await configure(asking, create(RESPONSES.name))
+        await configure(asking, stream_create_subject(RESPONSES.name))
         await bob.publish(answer(BOB), b"kept")
         await asking.ensure_streams(STREAMS)
         await bob.ensure_streams(STREAMS)
@@ -98,7 +98,7 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(BOB), b"kept")
         examined: Any = SimpleNamespace(bus=SimpleNamespace(own=lambda: bob))
-        (found,) = [one async for one in bus_answers(examined)]
+        (found,) = [one async for one in check_bus_server(examined)]
         assert found.verdict is CheckStatus.WARNS
         assert "hourglass bus init" in found.advice
 
@@ -108,12 +108,12 @@ async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> Non
         asking, alice, bob = [await bus.connect(one) for one in (aggregator(), agent(ALICE), agent(BOB))]
         await asking.ensure_streams(STREAMS)
         await alice.publish(answer(ALICE), b"first")
-        for _ in range(2 * MAX_ANSWERS_PER_SUBJECT):
+        for _ in range(2 * MAX_RESPONSES_PER_SUBJECT):
             await bob.client.publish(answer(BOB), b"again")
         await bob.publish(answer(BOB), b"last")
-        found = await asking.stream_seen(RESPONSES.name)
+        found = await asking.fetch_stream_info(RESPONSES.name)
         assert found is not None
-        assert found["state"]["messages"] == MAX_ANSWERS_PER_SUBJECT + 1
+        assert found["state"]["messages"] == MAX_RESPONSES_PER_SUBJECT + 1
         async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(ALICE), b"first")
 
@@ -125,7 +125,7 @@ async def test_a_full_stream_says_since_when_it_has_all(tmp_path: Path) -> None:
         for number in range(3):
             await bus.publish(answer(ALICE), b"%d" % number)
         oldest, _ = [kept.at async for kept in bus.read(spec.name, (">",))]
-        assert await bus.remembers_since(spec.name) == pytest.approx(oldest, abs=1e-3)
+        assert await bus.history_complete_since(spec.name) == pytest.approx(oldest, abs=1e-3)
 
 
 @pytest.mark.parametrize("is_there", [False, True], ids=["a new stream", "a stream on the disk"])
@@ -137,7 +137,7 @@ async def test_a_server_with_too_little_memory_stores_answers_on_its_disk(
         NatsBus.connect(BusConfig(url=server.url)) as bus,
     ):
         if is_there:
-            await configure(bus, create(RESPONSES.name))
+            await configure(bus, stream_create_subject(RESPONSES.name))
         with capture_logs() as logs:
             await bus.ensure_streams(STREAMS)
         assert [one["stream"] for one in logs if one["log_level"] == "warning"] == [RESPONSES.name]

@@ -71,7 +71,7 @@ def refusal(config: CerberusConfig) -> SignerError:
 
 def test_it_signs_as_the_key_itself_would(cerberus: Cerberus, configure: Configure) -> None:
     with CerberusSigner.open(configure(cerberus.port), MCL) as signer:
-        signer.prove()
+        signer.self_test()
         assert signer.sign(DIGEST) == sign(SECRET, DIGEST, MCL)
         assert signer.sign(SOME_DATA).to_bytes().hex() == SOME_SIGNATURE
         assert signer.public_key == SECRET.public_key(MCL)
@@ -108,7 +108,7 @@ def test_several_threads_may_sign_at_once(cerberus: Cerberus, configure: Configu
 def test_a_false_signature_never_leaves_it(
     cerberus: Cerberus, configure: Configure, answer: Callable[[bytes], bytes]
 ) -> None:
-    cerberus.answer = answer
+    cerberus.handle_request = answer
     error = refusal(configure(cerberus.port))
     assert error.reason is Reason.SIGNER_FALSE
     assert KEY_ID in error.detail
@@ -142,8 +142,8 @@ def test_wrong_credentials_are_refused_and_never_shown(
 def test_its_secrets_are_in_no_repr_error_or_log(cerberus: Cerberus, configure: Configure) -> None:
     config = configure(cerberus.port)
     with capture_logs() as logs, CerberusSigner.open(config, MCL) as signer:
-        signer.prove()
-        cerberus.answer = lambda _: response(API_KEY.encode() + PASSWORD.encode())
+        signer.self_test()
+        cerberus.handle_request = lambda _: response(API_KEY.encode() + PASSWORD.encode())
         with pytest.raises(SignerError) as caught:
             signer.sign(DIGEST)
         shown = f"{config!r} {config} {signer!r} {signer} {caught.value!r} {caught.value} {logs}"

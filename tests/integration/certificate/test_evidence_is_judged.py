@@ -22,7 +22,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
-from hourglass.testing.chain_under_test import HOME, KEYS, ONE_PHASE, OPERATORS
+from hourglass.testing.chain_under_test import KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS
 from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript, republish
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
@@ -68,13 +68,15 @@ async def equivocation(
     other = slot._replace(round=Round(rounds[1]))
 
     def stated(slot: Slot, result: bytes) -> Statement:
-        digest = table.digest(message_hash(slot, HOME, view.inputs_hash, result))
+        digest = table.digest(message_hash(slot, MAIN_SET_ID, view.inputs_hash, result))
         signature = sign(KEYS[LIAR], digest, default_backend()).to_bytes()
         return statement_of(table, OPERATORS[LIAR], view.inputs_hash, result, signature)
 
     key = key_of(table, OPERATORS[LIAR])
     statements = stated(slot, b"one"), stated(other, b"other")
-    return Equivocation(OPERATORS[LIAR], slot, HOME, key, *statements, None if other == slot else other.round)
+    return Equivocation(
+        OPERATORS[LIAR], slot, MAIN_SET_ID, key, *statements, None if other == slot else other.round
+    )
 
 
 def write_network(folder: Path, anvil: DevelopmentChain, deployed: Deployment) -> None:
@@ -110,8 +112,8 @@ async def test_two_signatures_become_a_file_and_the_file_takes_the_stake(
         again = commands.run("evidence", "submit", "evidence.json", "-n", "network.yaml", cwd=tmp_path)
         assert again.returncode == 1, "nobody is judged twice for one slot"
 
-        await republish(anvil, deployed, HOME, {})
-        table = await chain.operator_table(HOME, await chain_timestamp(chain, deployed))
+        await republish(anvil, deployed, MAIN_SET_ID, {})
+        table = await chain.operator_table(MAIN_SET_ID, await chain_timestamp(chain, deployed))
         assert table.index_of(OPERATORS[LIAR]) is None
         assert len(table.operators) == len(OPERATORS) - 1
 
@@ -130,7 +132,7 @@ async def test_two_values_of_a_tick_are_slashed_once_and_only_after_a_commitment
             "data": "0x" + judge.commit().data.hex(),
         }
         await anvil.request("eth_sendTransaction", commit)
-        await republish(anvil, deployed, HOME, {})
+        await republish(anvil, deployed, MAIN_SET_ID, {})
         assert await judge.committed_at(OPERATORS[LIAR]) is not None
         with pytest.raises(RevertedError) as refused:
             await judge.check_owner(earlier)
@@ -154,7 +156,7 @@ async def test_released_judge_still_takes_evidence_of_one_slot(
         code = read_contract(RELEASED_JUDGE.read_text("utf-8")).creation(
             str(deployed.state_machine), str(registrar), str(deployed.operator_table)
         )
-        script = await DeploymentScript.by(anvil, deployed.admin)
+        script = await DeploymentScript.for_account(anvil, deployed.admin)
         released = Judge(chain, script.create("the released judge", code, 12_000_000))
         script.call("OperatorTable", deployed.operator_table, SETUP_GAS, "setJudge", str(released.address))
         await script.run()
@@ -175,7 +177,7 @@ async def test_released_judge_still_takes_evidence_of_one_slot(
 
 async def chain_timestamp(chain: EvmChain, deployed: Deployment) -> ReferenceTimestamp:
     contract = load_contract("OperatorTable")
-    where = (str(HOME.avs), HOME.number)
+    where = (str(MAIN_SET_ID.avs), MAIN_SET_ID.number)
     (latest,) = await chain.view(
         contract, Address(deployed.operator_table), "latestReferenceTimestamp", where
     )

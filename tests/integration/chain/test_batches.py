@@ -7,7 +7,7 @@ from dataclasses import replace
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Batch, Receipt, SubmitPhaseResult
-from hourglass.chain.transactions.batches import part_of
+from hourglass.chain.transactions.batches import receipt_for_call
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
@@ -20,12 +20,12 @@ from hourglass.testing.chain_under_test import (
     SECOND,
     TWO_PHASES,
     ChainUnderTest,
-    certified,
+    build_submission,
     chain_in_memory,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.events import PhaseCompleted, WorkflowCompleted
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 FEE_WEI, TIP_WEI = 10**11, 10**9
 
@@ -33,8 +33,8 @@ FEE_WEI, TIP_WEI = 10**11, 10**9
 async def submissions(
     world: ChainUnderTest, count: int, signers: Sequence[int] | None = None
 ) -> list[SubmitPhaseResult]:
-    workflow = await world.registered(ONE_PHASE)
-    executions = [await world.executed(workflow, bytes([number])) for number in range(count)]
+    workflow = await world.register_workflow(ONE_PHASE)
+    executions = [await world.execute(workflow, bytes([number])) for number in range(count)]
     return [await world.submission(execution, FIRST, b"result", signers) for execution in executions]
 
 
@@ -62,13 +62,13 @@ async def test_strangers_results_share_no_transaction_with_others_and_are_counte
     calls = await submissions(world, 4)
     free, own = calls[:2], calls[2:]
     sender = TransactionSender(
-        world.chain, world.admin, timeout_s=20, spending=Spending(for_strangers=Budget(10**18))
+        world.chain, world.admin, timeout_s=20, spending=Spending(third_party_budget=Budget(10**18))
     )
     sent = [sender.send(call, Cause.STRANGER) for call in free] + [sender.send(call) for call in own]
     receipts = await asyncio.gather(*sent)
     first, second, third, last = (receipt.tx_hash for receipt in receipts)
     assert first == second != third == last
-    assert sender.spending.strangers_wei == sum(receipt.cost_wei for receipt in receipts[:2])
+    assert sender.spending.third_party_wei == sum(receipt.cost_wei for receipt in receipts[:2])
 
 
 async def test_a_result_that_is_refused_costs_the_others_nothing(world: ChainUnderTest) -> None:
@@ -98,7 +98,7 @@ async def test_what_is_decided_before_its_batch_is_mined_is_named_and_the_others
         Reason.ALREADY_DECIDED,
         "PhaseNotActive",
     )
-    parts = [part_of(receipt, batch, call) for call in calls]
+    parts = [receipt_for_call(receipt, batch, call) for call in calls]
     assert [part.succeeded for part in parts] == [True, False, True]
     assert sum(part.gas_used for part in parts) == receipt.gas_used
     told = [part.events[0].event for part in parts if part.events]
@@ -113,7 +113,7 @@ async def test_only_contested_results_are_simulated_after_what_waits_in_the_pool
 ) -> None:
     calls = await submissions(world, 3)
     ours = [replace(call, is_contested=False) for call in calls]
-    await world.hold_blocks()
+    await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
     await world.chain.send(calls[0], TransactionPlan(nonce, 1_000_000, FEE_WEI, TIP_WEI), world.admin)
     contested, alone = [await world.chain.batch(wanted, world.admin.address) for wanted in (calls, ours)]
@@ -133,7 +133,7 @@ async def mined(world: ChainUnderTest, batch: Batch, plan: TransactionPlan) -> R
 async def test_a_state_machine_without_batches_gets_each_result_by_itself() -> None:
     async with chain_in_memory() as world:
         assert isinstance(world.chain, MemoryChain)
-        world.chain.ledger.takes_batches = False
+        world.chain.ledger.supports_batches = False
         receipts = [
             one for one in await send_all(world, await submissions(world, 3)) if isinstance(one, Receipt)
         ]
@@ -146,7 +146,7 @@ async def test_an_operator_that_the_verifier_has_stored_need_not_be_proven_again
     first, second = await submissions(world, 2, signers=(1, 2, 3, 4))
     assert isinstance(second.certificate, Certificate)
     view = await world.view(second.execution_id, FIRST)
-    absent = second.certificate.absent
+    absent = second.certificate.non_signer_indices
     assert absent
     before = await world.chain.stored_non_signers(view.operator_set, view.reference_timestamp, absent)
     assert before == frozenset()
@@ -159,13 +159,15 @@ async def test_an_operator_that_the_verifier_has_stored_need_not_be_proven_again
 
 async def two_in_a_row(world: ChainUnderTest) -> list[SubmitPhaseResult]:
     """The certificates of both phases of an execution, before the chain has started the second."""
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     first = await world.submission(execution, FIRST, b"result")
     told = PhaseCertificate(FIRST, first.round, first.result, first.certificate.encode())
     views = await world.chain.phases_after(execution, (told,), (SECOND,))
     assert views is not None
     table = await world.chain.operator_table(views[0].operator_set, views[0].reference_timestamp)
-    second = certified(world.chain, execution, SECOND, b"next", views[0], table, round=FIRST_ROUND_AHEAD)
+    second = build_submission(
+        world.chain, execution, SECOND, b"next", views[0], table, round=FIRST_SPECULATIVE_ROUND
+    )
     return [first, second]
 
 

@@ -16,13 +16,13 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
-    HOME,
+    MAIN_SET_ID,
     ONE_PHASE,
-    OTHER,
     OTHER_SET,
+    OTHER_SET_ID,
     SECOND,
     SET,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
     WEIGHTS,
@@ -50,7 +50,7 @@ from hourglass.workflow.triggers import chain_event
 
 async def test_executing_starts_every_phase_that_waits_for_nothing(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition("w", (phase("a", 1), phase("b"), phase("c")))
-    workflow = await world.registered(definition)
+    workflow = await world.register_workflow(definition)
     receipt = await world.send(ExecuteWorkflow(workflow, b"payload"))
     execution = execution_id(
         world.chain.chain_id, world.chain.state_machine, workflow, 1, world.admin.address, b"payload"
@@ -79,7 +79,7 @@ async def test_executing_starts_every_phase_that_waits_for_nothing(world: ChainU
     assert (view.started_at, view.deadline) == (block.timestamp, block.timestamp + TIMEOUT_S)
     assert (view.inputs_hash, view.attempt, view.result) == (inputs, 1, b"")
     assert (view.phase_type, view.consensus_threshold) == (PhaseType.IMMEDIATE, 6_667)
-    assert view.aggregators == (STRANGER.address,) == await world.chain.aggregators()
+    assert view.aggregators == (THIRD_PARTY.address,) == await world.chain.aggregators()
     assert (view.workflow_id, view.definition_hash) == (workflow, definition_hash(definition))
     found = await world.chain.execution(execution)
     assert found is not None
@@ -108,10 +108,10 @@ async def test_an_execution_whose_phases_have_lost_their_operators_stake_is_refu
     stake = sum(WEIGHTS)
     first, later = phase("a", stake=stake), phase("b", 0, stake=stake)
     workflows = [
-        await world.registered(WorkflowDefinition("first", (first, phase("b", 0)))),
-        await world.registered(WorkflowDefinition("later", (phase("a"), later))),
+        await world.register_workflow(WorkflowDefinition("first", (first, phase("b", 0)))),
+        await world.register_workflow(WorkflowDefinition("later", (phase("a"), later))),
     ]
-    await world.republish(HOME, [(weight - 1,) for weight in WEIGHTS], 0)
+    await world.republish(MAIN_SET_ID, [(weight - 1,) for weight in WEIGHTS], 0)
     for workflow in workflows:
         with pytest.raises(RevertedError) as refused:
             await world.send(ExecuteWorkflow(workflow, b""))
@@ -122,10 +122,10 @@ async def test_an_execution_whose_phases_have_lost_their_operators_stake_is_refu
 async def test_only_of_the_phases_that_start_must_the_table_be_fresh_until_the_deadline(
     world: ChainUnderTest,
 ) -> None:
-    await world.republish(OTHER, [(1,)], TIMEOUT_S)
+    await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S)
     old = phase("a", operator_set=OTHER_SET)
-    first = await world.registered(WorkflowDefinition("first", (old,)))
-    later = await world.registered(
+    first = await world.register_workflow(WorkflowDefinition("first", (old,)))
+    later = await world.register_workflow(
         WorkflowDefinition("later", (phase("a"), phase("b", 0, operator_set=OTHER_SET)))
     )
     await world.advance(5)
@@ -138,7 +138,7 @@ async def test_only_of_the_phases_that_start_must_the_table_be_fresh_until_the_d
 async def test_an_execution_s_deadline_bounds_those_of_its_phases(world: ChainUnderTest) -> None:
     timeout_s = TIMEOUT_S + 100
     definition = WorkflowDefinition("w", (phase("a"), phase("b", 0)), timeout_s)
-    execution = await world.started(definition)
+    execution = await world.register_and_execute(definition)
     await world.advance(300)
     await world.send(await world.submission(execution, FIRST, b"r"))
     found = await world.chain.execution(execution)
@@ -156,7 +156,7 @@ async def test_an_execution_s_deadline_bounds_those_of_its_phases(world: ChainUn
 async def test_each_answer_says_of_which_block_it_is_and_in_which_block_the_phase_started(
     world: ChainUnderTest,
 ) -> None:
-    receipt = await world.send(ExecuteWorkflow(await world.registered(TWO_PHASES), b""))
+    receipt = await world.send(ExecuteWorkflow(await world.register_workflow(TWO_PHASES), b""))
     event = receipt.events[0].event
     assert isinstance(event, WorkflowExecutionStarted)
     await world.advance(5)
@@ -169,7 +169,7 @@ async def test_each_answer_says_of_which_block_it_is_and_in_which_block_the_phas
 
 
 async def test_blocks_form_a_chain_whose_time_rises(world: ChainUnderTest) -> None:
-    await world.started(ONE_PHASE)
+    await world.register_and_execute(ONE_PHASE)
     head = await world.chain.head()
     assert await world.chain.block(head.number) == head
     block = head
@@ -182,7 +182,7 @@ async def test_blocks_form_a_chain_whose_time_rises(world: ChainUnderTest) -> No
 
 
 async def test_events_are_the_same_however_they_are_asked_for(world: ChainUnderTest) -> None:
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     await world.send(await world.submission(execution, FIRST, b"r"))
     first, last = await world.chain.start_block(), (await world.chain.head()).number
     whole = await world.chain.events(first, last)
@@ -219,8 +219,8 @@ async def test_events_of_a_block_that_is_not_there_are_refused_not_empty(world: 
 
 
 async def test_transactions_wait_for_their_nonce_and_a_used_one_is_refused(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
-    await world.hold_blocks()
+    workflow = await world.register_workflow(ONE_PHASE)
+    await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
     quote = await world.chain.fees()
     fee = 2 * quote.base_fee_wei + quote.priority_fee_wei
@@ -258,7 +258,7 @@ async def test_transactions_wait_for_their_nonce_and_a_used_one_is_refused(world
 async def test_the_state_machine_s_own_events_are_among_those_that_a_condition_can_wait_for(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     receipt = await world.send(await world.submission(execution, FIRST, b"r"))
     completed = chain_event(world.chain.state_machine, "WorkflowCompleted(bytes32)", execution)
     assert isinstance(completed, ChainEvent)
@@ -283,7 +283,7 @@ async def test_any_contract_s_events_are_found_by_their_topics(world: ChainUnder
         (first, (two,), []),
         (first, (one, three), []),
         (first, (one, two, None), []),
-        (STRANGER.address, (one,), []),
+        (THIRD_PARTY.address, (one,), []),
     ):
         logs = await world.chain.logs_matching(emitter, topics, BlockNumber(0), start)
         own = [log for log in logs if log.data.startswith(b"first")]
@@ -300,10 +300,10 @@ async def test_an_account_that_pays_for_transactions_has_ether(world: ChainUnder
 
 async def test_others_are_read_as_of_exactly_one_block(world: ChainUnderTest) -> None:
     admin, head = world.admin.address, await world.chain.head()
-    assert await world.chain.call_at(STRANGER.address, b"\x01\x02\x03\x04", head) == b""
+    assert await world.chain.call_at(THIRD_PARTY.address, b"\x01\x02\x03\x04", head) == b""
     assert await world.chain.balance_at(admin, head) == await world.chain.balance(admin)
     other = replace(head, hash=bytes(32))
-    for read in (world.chain.call_at(STRANGER.address, b"", other), world.chain.balance_at(admin, other)):
+    for read in (world.chain.call_at(THIRD_PARTY.address, b"", other), world.chain.balance_at(admin, other)):
         with pytest.raises(ChainError) as refused:
             await read
         assert refused.value.reason is Reason.ENDPOINT_REFUSED

@@ -8,7 +8,7 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.pool import Endpoint, Endpoints
+from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 from hourglass.chain.state_reader import StateReader
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError
@@ -16,7 +16,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 SAME = "attempt", "operator_set", "inputs_hash", "reference_timestamp", "consensus_threshold", "aggregators"
 
@@ -26,7 +26,7 @@ def _as_told(one: SubmitPhaseResult) -> PhaseCertificate:
 
 
 async def test_a_certificate_foretells_how_the_next_phase_will_start(world: ChainUnderTest) -> None:
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     call = await world.submission(execution, FIRST, b"agreed")
     views = await world.chain.phases_after(execution, (_as_told(call),), (FIRST, SECOND))
     assert views is not None
@@ -47,7 +47,7 @@ async def test_a_certificate_foretells_how_the_next_phase_will_start(world: Chai
 
 
 async def test_a_certificate_that_nobody_signed_foretells_nothing(world: ChainUnderTest) -> None:
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     call = _as_told(await world.submission(execution, FIRST, b"agreed"))
     for false in (
         call._replace(result=b"other"),
@@ -63,7 +63,7 @@ async def test_a_certificate_that_nobody_signed_foretells_nothing(world: ChainUn
 async def test_an_agent_speculates_only_on_a_phase_that_valid_certificates_would_start(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     call = await world.submission(execution, FIRST, b"agreed")
     real, first = _as_told(call), await world.view(execution, FIRST)
     forged = real._replace(result=b"junk")
@@ -72,24 +72,24 @@ async def test_an_agent_speculates_only_on_a_phase_that_valid_certificates_would
     following = slot._replace(phase_index=SECOND)
 
     evidence = await reader.read(following, certified=(forged, real, forged))
-    assert evidence.is_ahead
+    assert evidence.is_speculative
     assert (evidence.view.block, evidence.view.started_block) == (first.block, first.started_block)
     ((index, completed),) = evidence.builds_on
     assert (index, completed.result, completed.inputs_hash) == (FIRST, b"agreed", first.inputs_hash)
 
     for certified in ((), (forged,)):
         evidence = await reader.read(slot, certified=certified)
-        assert (evidence.is_ahead, evidence.builds_on, evidence.view) == (False, (), first)
+        assert (evidence.is_speculative, evidence.builds_on, evidence.view) == (False, (), first)
     await world.send(call)
-    assert not (await reader.read(following, certified=(real,))).is_ahead, "the chain has started it"
+    assert not (await reader.read(following, certified=(real,))).is_speculative, "the chain has started it"
 
 
 async def test_endpoints_vote_on_a_simulation_of_a_real_chain(shared_chain: SharedChain) -> None:
     async with shared_chain.world() as world:
-        execution = await world.started(TWO_PHASES)
+        execution = await world.register_and_execute(TWO_PHASES)
         certificate = _as_told(await world.submission(execution, FIRST, b"agreed"))
         chain, head = evm(world), await world.chain.head()
-        voting = Endpoints((Endpoint(chain.rpc), Endpoint(chain.rpc)), chain.chain_id, quorum=2)
+        voting = EndpointPool((Endpoint(chain.rpc), Endpoint(chain.rpc)), chain.chain_id, quorum=2)
         reader = StateReader(ContractCalls(voting, chain.chain_id, chain.state_machine, chain.machine))
         (view,) = await reader.phases_after(execution, (certificate,), (SECOND,))
         assert (view.status, view.started_at) == (PhaseStatus.ACTIVE, head.timestamp + 1)
@@ -105,4 +105,4 @@ async def test_the_state_machine_has_the_same_first_round(shared_chain: SharedCh
     async with shared_chain.world() as world:
         machine, chain = load_contract("WorkflowStateMachine"), evm(world)
         found = await chain.view(machine, chain.state_machine, "FIRST_ROUND_AHEAD")
-        assert found == (FIRST_ROUND_AHEAD,)
+        assert found == (FIRST_SPECULATIVE_ROUND,)

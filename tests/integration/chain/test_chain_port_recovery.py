@@ -21,10 +21,10 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
-    OTHER,
     OTHER_SET,
+    OTHER_SET_ID,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     ChainUnderTest,
     phase,
@@ -61,7 +61,7 @@ def falling(name: str, to: int, *after: int, operator_set: int = OTHER_SET) -> P
 
 async def told(world: ChainUnderTest, execution: ExecutionId, index: PhaseIndex) -> Sequence[WorkflowEvent]:
     """What happens when somebody tells the contract of this phase's deadline, which has passed."""
-    receipt = await world.send(CheckPhaseTimeout(execution, index), STRANGER)
+    receipt = await world.send(CheckPhaseTimeout(execution, index), THIRD_PARTY)
     return [logged.event for logged in receipt.events]
 
 
@@ -84,7 +84,7 @@ async def resolved(world: ChainUnderTest, execution: ExecutionId) -> tuple[Execu
 async def test_another_attempt_has_its_whole_time_the_newest_table_and_the_same_inputs(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
     before, stale = await world.view(execution, FIRST), await world.submission(execution, FIRST, b"r")
     await world.republish(before.operator_set, [(1,), (2,), (3,), (4,), (0,)], 0)
     await world.advance(TIMEOUT_S + 1)
@@ -116,7 +116,7 @@ async def test_another_attempt_has_its_whole_time_the_newest_table_and_the_same_
 async def test_a_certificate_of_an_earlier_attempt_is_worth_nothing_though_the_table_is_the_same(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
     stale = await world.submission(execution, FIRST, b"r")
     await world.advance(TIMEOUT_S + 1)
     await told(world, execution, FIRST)
@@ -126,7 +126,9 @@ async def test_a_certificate_of_an_earlier_attempt_is_worth_nothing_though_the_t
 
 
 async def test_the_last_attempt_that_times_out_ends_the_execution(world: ChainUnderTest) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a", max_attempts=3), phase("b"))))
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (phase("a", max_attempts=3), phase("b")))
+    )
     for attempt in (1, 2):
         await world.advance(TIMEOUT_S + 1)
         assert [type(event) for event in await told(world, execution, FIRST)] == [PhaseTimedOut, PhaseStarted]
@@ -141,7 +143,7 @@ async def test_the_last_attempt_that_times_out_ends_the_execution(world: ChainUn
 
 async def test_after_the_execution_s_deadline_there_is_no_other_attempt(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition("w", (phase("a", max_attempts=9, on_failure=CONTINUE),), TIMEOUT_S + 50)
-    execution = await world.started(definition)
+    execution = await world.register_and_execute(definition)
     await world.advance(TIMEOUT_S + 1)
     await told(world, execution, FIRST)
     found, view = await world.chain.execution(execution), await world.view(execution, FIRST)
@@ -159,7 +161,7 @@ async def test_after_the_execution_s_deadline_there_is_no_other_attempt(world: C
 
 async def test_dependents_go_on_without_the_result_of_a_phase_that_is_given_up(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition("w", (phase("a", on_failure=CONTINUE), phase("b"), phase("c", 1, 0)))
-    execution = await world.started(definition)
+    execution = await world.register_and_execute(definition)
     await submitted(world, execution, SECOND)
     await world.advance(TIMEOUT_S + 1)
     timed_out, given_up, started = await told(world, execution, FIRST)
@@ -173,7 +175,7 @@ async def test_dependents_go_on_without_the_result_of_a_phase_that_is_given_up(w
 
 
 async def test_an_execution_whose_last_phase_is_given_up_has_completed(world: ChainUnderTest) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a", on_failure=CONTINUE),)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a", on_failure=CONTINUE),)))
     await world.advance(TIMEOUT_S + 1)
     events = await told(world, execution, FIRST)
     assert list(events[1:]) == [PhaseGivenUp(execution, FIRST), WorkflowCompleted(execution)]
@@ -186,7 +188,7 @@ async def test_a_fallback_stands_in_and_its_result_is_the_phase_s(world: ChainUn
         phase("b", threshold=1),
         phase("c", 0),
     )
-    execution = await world.started(WorkflowDefinition("w", phases))
+    execution = await world.register_and_execute(WorkflowDefinition("w", phases))
     assert (await world.view(execution, SECOND)).status is PhaseStatus.PENDING
     await world.advance(TIMEOUT_S + 1)
     _, fell_back, started = await told(world, execution, FIRST)
@@ -205,7 +207,7 @@ async def test_a_fallback_stands_in_and_its_result_is_the_phase_s(world: ChainUn
 
 async def test_an_execution_completes_though_a_fallback_was_never_needed(world: ChainUnderTest) -> None:
     phases = (phase("a", on_failure=FALLBACK, fallback_phase=SECOND), phase("b"))
-    execution = await world.started(WorkflowDefinition("w", phases))
+    execution = await world.register_and_execute(WorkflowDefinition("w", phases))
     assert (await submitted(world, execution, FIRST))[-1] == WorkflowCompleted(execution)
     assert await resolved(world, execution) == (ExecutionStatus.COMPLETED, {0})
     assert (await world.view(execution, SECOND)).status is PhaseStatus.PENDING
@@ -219,7 +221,7 @@ async def test_a_fallback_that_fails_too_has_its_own_policy(world: ChainUnderTes
             phase("b", on_failure=FALLBACK, fallback_phase=THIRD),
             last,
         )
-        execution = await world.started(WorkflowDefinition(policy.name, phases))
+        execution = await world.register_and_execute(WorkflowDefinition(policy.name, phases))
         for index in (FIRST, SECOND, THIRD):
             await world.advance(TIMEOUT_S + 1)
             events = await told(world, execution, index)
@@ -235,8 +237,8 @@ async def test_a_later_phase_that_cannot_start_fails_the_execution_and_keeps_the
     world: ChainUnderTest,
 ) -> None:
     later = phase("b", 0, operator_set=OTHER_SET, stake=1)
-    execution = await world.started(WorkflowDefinition("w", (phase("a"), later)))
-    await world.republish(OTHER, [(1,)], TIMEOUT_S // 2)
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), later)))
+    await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S // 2)
     events = await submitted(world, execution, FIRST)
     assert events[1:] == [
         PhaseFailed(execution, SECOND, ONE, "TableStale"),
@@ -258,8 +260,8 @@ async def test_whatever_cannot_start_is_told_in_one_go_and_the_rest_goes_on(worl
         phase("e", 0),
         phase("f", 3),
     )
-    execution = await world.started(WorkflowDefinition("w", phases))
-    await world.republish(OTHER, [(1,)], TIMEOUT_S // 2)
+    execution = await world.register_and_execute(WorkflowDefinition("w", phases))
+    await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S // 2)
     events = (await submitted(world, execution, FIRST))[1:]
     b, c, d, e, f = (PhaseIndex(index) for index in range(1, 6))
     assert events[:3] == [
@@ -277,9 +279,9 @@ async def test_whatever_cannot_start_is_told_in_one_go_and_the_rest_goes_on(worl
 
 async def test_an_attempt_that_cannot_start_is_the_last(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition("w", (phase("a", max_attempts=5, operator_set=OTHER_SET),))
-    execution = await world.started(definition)
+    execution = await world.register_and_execute(definition)
     before = await world.view(execution, FIRST)
-    await world.republish(OTHER, [(1,)], TIMEOUT_S // 2)
+    await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S // 2)
     await world.advance(TIMEOUT_S + 1)
     assert list(await told(world, execution, FIRST)) == [
         PhaseTimedOut(execution, FIRST, ONE, before.deadline),
@@ -305,7 +307,7 @@ async def test_a_condition_that_has_not_held_by_the_deadline_skips_the_phase(
         skip_if_unmet=True,
         max_attempts=4,
     )
-    execution = await world.started(WorkflowDefinition("w", (gated, phase("b", 0))))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (gated, phase("b", 0))))
     await world.advance(TIMEOUT_S + 1)
     skipped, started = await told(world, execution, FIRST)
     assert skipped == PhaseSkipped(execution, FIRST, ONE)
@@ -322,7 +324,7 @@ async def test_a_certified_alarm_starts_the_phase_for_it_and_then_a_missed_deadl
     world: ChainUnderTest,
 ) -> None:
     act = phase("act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, skip_if_unmet=True, max_attempts=2)
-    execution = await world.started(WorkflowDefinition("w", (phase("alarm"), act)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("alarm"), act)))
     assert isinstance((await submitted(world, execution, FIRST, BOOL.encode(True)))[-1], PhaseStarted)
     await world.advance(TIMEOUT_S + 1)
     ended, started = await told(world, execution, SECOND)
@@ -338,7 +340,7 @@ async def test_a_certified_no_leaves_the_phase_out_at_once(
     world: ChainUnderTest, mode: TriggerMode, skips: bool
 ) -> None:
     act = phase("act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, trigger_mode=mode, skip_if_unmet=skips)
-    execution = await world.started(WorkflowDefinition("w", (phase("alarm"), act)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("alarm"), act)))
     assert (await submitted(world, execution, FIRST, BOOL.encode(False)))[1:] == (
         [PhaseSkipped(execution, SECOND, ONE), WorkflowCompleted(execution)]
         if skips
@@ -355,19 +357,19 @@ async def test_a_certified_no_leaves_the_phase_out_at_once(
 async def test_an_execution_is_cancelled_by_whoever_started_it_and_by_nobody_else(
     world: ChainUnderTest,
 ) -> None:
-    workflow = await world.registered(ONE_PHASE)
-    execution = await world.executed(workflow, b"theirs", STRANGER)
+    workflow = await world.register_workflow(ONE_PHASE)
+    execution = await world.execute(workflow, b"theirs", THIRD_PARTY)
     submission = await world.submission(execution, FIRST, b"r")
     with pytest.raises(RevertedError) as refused:
         await world.send(CancelExecution(execution))
     assert (refused.value.error_name, refused.value.reason) == ("NotTheInitiator", Reason.UNAUTHORIZED)
-    receipt = await world.send(CancelExecution(execution), STRANGER)
-    assert [one.event for one in receipt.events] == [WorkflowCancelled(execution, STRANGER.address)]
+    receipt = await world.send(CancelExecution(execution), THIRD_PARTY)
+    assert [one.event for one in receipt.events] == [WorkflowCancelled(execution, THIRD_PARTY.address)]
     assert await resolved(world, execution) == (ExecutionStatus.CANCELLED, set())
     calls: tuple[Call, ...] = (CancelExecution(execution), submission)
     for call in calls:
         with pytest.raises(RevertedError) as ended:
-            await world.send(call, STRANGER)
+            await world.send(call, THIRD_PARTY)
         assert ended.value.error_name == "ExecutionNotRunning"
         assert ended.value.reason is Reason.EXECUTION_CANCELLED
     with pytest.raises(RevertedError) as unknown:
@@ -378,11 +380,11 @@ async def test_an_execution_is_cancelled_by_whoever_started_it_and_by_nobody_els
 async def test_while_paused_nothing_begins_and_no_result_is_taken_but_deadlines_and_ends_go_on(
     world: ChainUnderTest,
 ) -> None:
-    workflow = await world.registered(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
-    first, second = [await world.executed(workflow, bytes([number])) for number in (1, 2)]
+    workflow = await world.register_workflow(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
+    first, second = [await world.execute(workflow, bytes([number])) for number in (1, 2)]
     submission = await world.submission(first, FIRST, b"r")
     with pytest.raises(RevertedError) as unauthorized:
-        await world.send(SetPaused(True), STRANGER)
+        await world.send(SetPaused(True), THIRD_PARTY)
     assert unauthorized.value.reason is Reason.UNAUTHORIZED
     assert (await world.send(SetPaused(True))).succeeded
     for call in (RegisterWorkflow(ONE_PHASE), ExecuteWorkflow(workflow, b""), submission, SetPaused(True)):
@@ -400,13 +402,15 @@ async def test_while_paused_nothing_begins_and_no_result_is_taken_but_deadlines_
 
 
 async def test_after_the_end_of_bn254_its_keys_complete_and_start_nothing(world: ChainUnderTest) -> None:
-    workflow = await world.registered(WorkflowDefinition("w", (phase("a", max_attempts=2), phase("b", 0))))
-    first, second = [await world.executed(workflow, bytes([number])) for number in (1, 2)]
+    workflow = await world.register_workflow(
+        WorkflowDefinition("w", (phase("a", max_attempts=2), phase("b", 0)))
+    )
+    first, second = [await world.execute(workflow, bytes([number])) for number in (1, 2)]
     late = await world.submission(first, FIRST, b"r")
     now = (await world.view(first, FIRST)).as_of
     end = SetBn254End(ChainTime(now + TIMEOUT_S // 2))
     with pytest.raises(RevertedError) as unauthorized:
-        await world.send(end, STRANGER)
+        await world.send(end, THIRD_PARTY)
     assert unauthorized.value.reason is Reason.UNAUTHORIZED
     for call in (SetBn254End(ChainTime(now + TIMEOUT_S)), SetBn254End(ChainTime(0)), end):
         assert (await world.send(call)).succeeded, "it may be moved until it has passed"
@@ -428,16 +432,16 @@ async def test_after_the_end_of_bn254_its_keys_complete_and_start_nothing(world:
 
 
 async def test_no_phase_starts_under_an_expired_table(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     for call, sender, error in (
-        (SetMaxTableAge(DAY_S), (STRANGER,), "AccessControlUnauthorizedAccount"),
+        (SetMaxTableAge(DAY_S), (THIRD_PARTY,), "AccessControlUnauthorizedAccount"),
         (SetMaxTableAge(MAX_TABLE_AGE_S + 1), (), "TableAgeOutOfRange"),
     ):
         with pytest.raises(RevertedError) as rejected:
             await world.send(call, *sender)
         assert rejected.value.error_name == error
     await world.advance(MAX_TABLE_AGE_S)
-    running = await world.executed(workflow, b"")
+    running = await world.execute(workflow, b"")
     await world.send(SetMaxTableAge(MAX_TABLE_AGE_S))
     with pytest.raises(RevertedError) as rejected:
         await world.send(ExecuteWorkflow(workflow, b""))
@@ -446,7 +450,7 @@ async def test_no_phase_starts_under_an_expired_table(world: ChainUnderTest) -> 
 
 
 async def test_an_end_of_bn254_in_the_past_holds_at_once(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     assert (await world.send(SetBn254End(ChainTime(1)))).succeeded
     with pytest.raises(RevertedError) as refused:
         await world.send(ExecuteWorkflow(workflow, b""))

@@ -21,8 +21,8 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
-    FOREIGN,
     FOREIGN_AVS,
+    FOREIGN_SET_ID,
     KEYS,
     NO_SET,
     ONE_PHASE,
@@ -30,7 +30,7 @@ from hourglass.testing.chain_under_test import (
     ROUND_0,
     SECOND,
     SET,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
     WEIGHTS,
@@ -62,14 +62,14 @@ from hourglass.workflow.phases import PhaseType
 
 
 async def test_a_quorum_completes_a_phase_and_starts_those_that_waited_for_it(world: ChainUnderTest) -> None:
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     result, round = b"the agreed value, longer than one word of 32 bytes", Round(3)
     receipt = await world.send(
-        await world.submission(execution, FIRST, result, round=round, signers=(1, 3, 4)), STRANGER
+        await world.submission(execution, FIRST, result, round=round, signers=(1, 3, 4)), THIRD_PARTY
     )
     completed, started = (logged.event for logged in receipt.events)
     assert completed == PhaseCompleted(
-        execution, FIRST, Attempt(1), round, result, 110, 150, STRANGER.address
+        execution, FIRST, Attempt(1), round, result, 110, 150, THIRD_PARTY.address
     )
     assert isinstance(started, PhaseStarted)
     assert started.inputs_hash == inputs_hash(b"payload", [(FIRST, result)])
@@ -90,7 +90,10 @@ async def test_a_quorum_completes_a_phase_and_starts_those_that_waited_for_it(wo
 async def test_a_long_result_stands_by_its_hash_alone_and_dependents_commit_to_all_of_it(
     world: ChainUnderTest, size: int
 ) -> None:
-    execution, result = await world.started(TWO_PHASES), bytes(index % 251 for index in range(size))
+    execution, result = (
+        await world.register_and_execute(TWO_PHASES),
+        bytes(index % 251 for index in range(size)),
+    )
     receipt = await world.send(await world.submission(execution, FIRST, result))
     completed, started = (logged.event for logged in receipt.events)
     assert isinstance(completed, PhaseCompleted)
@@ -106,7 +109,7 @@ async def test_a_long_result_stands_by_its_hash_alone_and_dependents_commit_to_a
 async def test_where_only_hashes_are_stored_a_word_is_and_longer_results_come_from_the_event(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.started(TWO_PHASES.with_hash_only(frozenset({FIRST})))
+    execution = await world.register_and_execute(TWO_PHASES.with_hash_only(frozenset({FIRST})))
     result = bytes(range(WORD_BYTES + 1))
     receipt = await world.send(await world.submission(execution, FIRST, result))
     completed, started = (logged.event for logged in receipt.events)
@@ -119,7 +122,7 @@ async def test_where_only_hashes_are_stored_a_word_is_and_longer_results_come_fr
     await world.send(await world.submission(execution, SECOND, result))
     assert (await world.view(execution, SECOND)).result == result, "the other phase stores all"
 
-    execution = await world.executed(view.workflow_id)
+    execution = await world.execute(view.workflow_id)
     await world.send(await world.submission(execution, FIRST, result[:WORD_BYTES]))
     assert (await world.view(execution, FIRST)).result == result[:WORD_BYTES]
 
@@ -129,7 +132,7 @@ async def test_where_any_stake_suffices_the_least_of_all_does_and_none_does_not(
 ) -> None:
     kinds = (PhaseType.CONTINUOUS, PhaseType.CONDITIONAL)
     phases = (phase(kind.name, kind=kind, threshold=0) for kind in kinds)
-    execution = await world.started(WorkflowDefinition("w", tuple(phases)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", tuple(phases)))
     for index in (FIRST, SECOND):
         least = await world.submission(execution, index, b"r", (0,))
         nobody = _with(least, signature=G1_IDENTITY, apk=G2_IDENTITY)
@@ -140,9 +143,9 @@ async def test_where_any_stake_suffices_the_least_of_all_does_and_none_does_not(
 
 
 async def test_stake_of_the_second_kind_alone_is_no_stake(world: ChainUnderTest) -> None:
-    await world.republish(FOREIGN, [(4, 4), (0, 12)], 0)
+    await world.republish(FOREIGN_SET_ID, [(4, 4), (0, 12)], 0)
     gated = phase("a", kind=PhaseType.CONDITIONAL, threshold=0, avs=FOREIGN_AVS)
-    execution = await world.started(WorkflowDefinition("w", (gated,)))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (gated,)))
     with pytest.raises(RevertedError) as refused:
         await world.send(await world.submission(execution, FIRST, b"r", (1,)))
     assert (refused.value.error_name, refused.value.reason) == ("NoStakeSigned", Reason.THRESHOLD_NOT_MET)
@@ -150,7 +153,7 @@ async def test_stake_of_the_second_kind_alone_is_no_stake(world: ChainUnderTest)
 
 async def test_exactly_the_threshold_suffices_and_a_hair_less_does_not(world: ChainUnderTest) -> None:
     # 100 of 150 is 6,666.66… basis points.
-    execution = await world.started(
+    execution = await world.register_and_execute(
         WorkflowDefinition("w", (phase("a", threshold=6_666), phase("b", threshold=6_667)))
     )
     assert (await world.send(await world.submission(execution, FIRST, b"r", (0, 3, 4)))).succeeded
@@ -257,17 +260,17 @@ FORGERIES: dict[str, tuple[Callable[[SubmitPhaseResult], SubmitPhaseResult], Rea
 
 
 async def test_no_forged_certificate_is_taken_and_the_true_one_still_is(world: ChainUnderTest) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a"), phase("b"))))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), phase("b"))))
     true = await world.submission(execution, FIRST, b"r", (1, 3, 4))
     for name, (forge, reason, error) in FORGERIES.items():
         with pytest.raises(RevertedError) as refused:
-            await world.chain.estimate_gas(forge(true), STRANGER.address)
+            await world.chain.estimate_gas(forge(true), THIRD_PARTY.address)
         assert (refused.value.reason, refused.value.error_name) == (reason, error), name
     assert (await world.send(true)).succeeded
 
 
 async def test_a_phase_is_decided_once(world: ChainUnderTest) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a"), phase("b"))))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), phase("b"))))
     submission = await world.submission(execution, FIRST, b"r")
     await world.send(submission)
     with pytest.raises(RevertedError) as refused:
@@ -276,7 +279,7 @@ async def test_a_phase_is_decided_once(world: ChainUnderTest) -> None:
 
 
 async def test_a_phase_that_waits_takes_no_result(world: ChainUnderTest) -> None:
-    execution = await world.started(TWO_PHASES)
+    execution = await world.register_and_execute(TWO_PHASES)
     submission = await world.submission(execution, FIRST, b"r")
     with pytest.raises(RevertedError) as refused:
         await world.send(replace(submission, phase_index=SECOND))
@@ -284,7 +287,7 @@ async def test_a_phase_that_waits_takes_no_result(world: ChainUnderTest) -> None
 
 
 async def test_a_transaction_that_reverts_when_mined_says_so_in_its_receipt(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     nonce = await world.chain.next_nonce(world.admin.address)
     plan = TransactionPlan(nonce, 500_000, 10**11, 10**9)
     tx_hash = await world.chain.send(CheckPhaseTimeout(execution, FIRST), plan, world.admin)
@@ -302,7 +305,7 @@ async def test_a_transaction_that_reverts_when_mined_says_so_in_its_receipt(worl
 
 
 async def test_a_phase_times_out_by_the_chains_clock_before_anybody_says_so(world: ChainUnderTest) -> None:
-    execution = await world.started(WorkflowDefinition("w", (phase("a"), phase("b"))))
+    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), phase("b"))))
     submission = await world.submission(execution, FIRST, b"r")
     with pytest.raises(RevertedError) as early:
         await world.send(CheckPhaseTimeout(execution, FIRST))
@@ -330,7 +333,7 @@ async def test_a_phase_times_out_by_the_chains_clock_before_anybody_says_so(worl
 
 
 async def test_a_table_is_read_with_every_operator_in_its_place(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     view = await world.chain.phase(execution, FIRST)
     assert view is not None
     table = await world.chain.operator_table(view.operator_set, view.reference_timestamp)

@@ -11,7 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
     ChainUnderTest,
@@ -66,8 +66,10 @@ async def waiting(
     triggers: tuple[Address, ...] = (),
     **changes: object,
 ) -> ExecutionId:
-    workflow = await world.registered(WorkflowDefinition(name, (gated(condition, **changes),)), triggers)
-    return await world.executed(workflow)
+    workflow = await world.register_workflow(
+        WorkflowDefinition(name, (gated(condition, **changes),)), triggers
+    )
+    return await world.execute(workflow)
 
 
 async def refused(world: ChainUnderTest, call: Trigger, error: str) -> RevertedError:
@@ -129,12 +131,12 @@ async def test_only_sources_trigger_those_of_the_contract_and_the_workflow_s_own
     world: ChainUnderTest,
 ) -> None:
     common = await waiting(world, always())
-    own = await waiting(world, always(), "own", (STRANGER.address,))
+    own = await waiting(world, always(), "own", (THIRD_PARTY.address,))
     with pytest.raises(RevertedError) as stranger:
-        await world.send(Trigger(common, FIRST, b""), STRANGER)
+        await world.send(Trigger(common, FIRST, b""), THIRD_PARTY)
     assert (stranger.value.error_name, stranger.value.reason) == ("NotATriggerSource", Reason.UNAUTHORIZED)
     assert (await world.send(Trigger(common, FIRST, b""))).succeeded
-    assert (await world.send(Trigger(own, FIRST, b""), STRANGER)).succeeded
+    assert (await world.send(Trigger(own, FIRST, b""), THIRD_PARTY)).succeeded
 
 
 async def test_a_gate_opens_once_and_in_time_and_only_where_there_is_one(world: ChainUnderTest) -> None:
@@ -150,7 +152,7 @@ async def test_a_gate_opens_once_and_in_time_and_only_where_there_is_one(world: 
     await world.send(CheckPhaseTimeout(late, FIRST))
     error = await refused(world, Trigger(late, FIRST, b""), "ExecutionNotRunning")
     assert error.reason is Reason.PHASE_NOT_OPEN
-    plain = await world.started(TWO_PHASES)
+    plain = await world.register_and_execute(TWO_PHASES)
     await refused(world, Trigger(plain, FIRST, b""), "PhaseNotWaiting")
     await refused(world, Trigger(plain, SECOND, b""), "PhaseNotWaiting")
 
@@ -240,7 +242,7 @@ async def test_a_condition_reads_the_results_of_the_phases_it_depends_on(world: 
     for result, met in ((price(6), True), (price(5), False), (b"", False), (price(6) * 129, False)):
         assert met is False or len(result) == 32
         definition = WorkflowDefinition("w", (phase("a"), gated(result_above(0, 5), 0)))
-        execution = await world.started(definition)
+        execution = await world.register_and_execute(definition)
         await world.send(await world.submission(execution, FIRST, result))
         # What no source could change is not waited for.
         expected = PhaseStatus.CONDITIONAL_WAITING if met else PhaseStatus.FAILED

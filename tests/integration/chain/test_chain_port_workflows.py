@@ -15,15 +15,15 @@ from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
-    FOREIGN,
     FOREIGN_AVS,
-    HOME,
+    FOREIGN_SET_ID,
+    MAIN_SET_ID,
     NO_SET,
     ONE_PHASE,
-    OTHER,
     OTHER_SET,
+    OTHER_SET_ID,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
     WEIGHTS,
@@ -44,7 +44,7 @@ from hourglass.workflow.identifiers import (
 
 
 async def test_a_registered_workflow_is_read_back_as_it_was_written(world: ChainUnderTest) -> None:
-    found = await world.chain.workflow(await world.registered(TWO_PHASES))
+    found = await world.chain.workflow(await world.register_workflow(TWO_PHASES))
     assert found is not None
     assert found.definition == TWO_PHASES
     assert found.definition_hash == definition_hash(TWO_PHASES)
@@ -55,9 +55,9 @@ async def test_a_registered_workflow_is_read_back_as_it_was_written(world: Chain
 
 
 async def test_registering_a_name_again_makes_the_next_version(world: ChainUnderTest) -> None:
-    first = await world.registered(ONE_PHASE)
+    first = await world.register_workflow(ONE_PHASE)
     changed = replace(ONE_PHASE, phases=(phase("only", threshold=5_000),))
-    second = await world.registered(changed)
+    second = await world.register_workflow(changed)
     latest = await world.chain.latest_workflow(world.admin.address, ONE_PHASE.name)
     assert latest is not None
     assert (latest.workflow_id, latest.version, latest.definition) == (second, 2, changed)
@@ -67,7 +67,7 @@ async def test_registering_a_name_again_makes_the_next_version(world: ChainUnder
 
 
 async def test_nobody_knows_what_was_never_there(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     assert await world.chain.workflow(WorkflowId(b"\x01" * 32)) is None
     assert await world.chain.latest_workflow(world.admin.address, "nothing of that name") is None
     assert await world.chain.execution(ExecutionId(b"\x02" * 32)) is None
@@ -79,7 +79,7 @@ async def test_nobody_knows_what_was_never_there(world: ChainUnderTest) -> None:
 
 async def test_only_a_creator_registers(world: ChainUnderTest) -> None:
     with pytest.raises(RevertedError) as refused:
-        await world.chain.estimate_gas(RegisterWorkflow(ONE_PHASE), STRANGER.address)
+        await world.chain.estimate_gas(RegisterWorkflow(ONE_PHASE), THIRD_PARTY.address)
     assert refused.value.reason is Reason.UNAUTHORIZED
     assert refused.value.error_name == "AccessControlUnauthorizedAccount"
 
@@ -98,7 +98,7 @@ async def test_a_definition_at_the_limit_of_a_rule_is_read_back_as_it_was_writte
     world: ChainUnderTest,
 ) -> None:
     for limit, definition in POSSIBLE.items():
-        found = await world.chain.workflow(await world.registered(definition))
+        found = await world.chain.workflow(await world.register_workflow(definition))
         assert found is not None, limit
         assert found.definition == definition, limit
         assert found.definition_hash == definition_hash(definition), limit
@@ -106,18 +106,18 @@ async def test_a_definition_at_the_limit_of_a_rule_is_read_back_as_it_was_writte
 
 async def test_a_workflow_keeps_its_own_trigger_sources_and_they_are_limited(world: ChainUnderTest) -> None:
     triggers = tuple(Address(bytes([index]) * 20) for index in range(1, 18))
-    found = await world.chain.workflow(await world.registered(ONE_PHASE, triggers[:16]))
+    found = await world.chain.workflow(await world.register_workflow(ONE_PHASE, triggers[:16]))
     assert found is not None
     assert found.authorized_triggers == triggers[:16]
     with pytest.raises(RevertedError) as refused:
-        await world.registered(ONE_PHASE, triggers)
+        await world.register_workflow(ONE_PHASE, triggers)
     assert refused.value.error_name == "TooManyTriggers"
 
 
 async def test_a_workflow_s_creator_says_which_phases_store_hashes_until_it_runs(
     world: ChainUnderTest,
 ) -> None:
-    workflow, both = await world.registered(TWO_PHASES), frozenset({FIRST, SECOND})
+    workflow, both = await world.register_workflow(TWO_PHASES), frozenset({FIRST, SECOND})
     assert await world.chain.hash_only_phases(workflow) == frozenset()
     for phases in (both, frozenset({SECOND})):
         await world.send(StoreHashesOnly(workflow, phases))
@@ -131,20 +131,20 @@ async def test_a_workflow_s_creator_says_which_phases_store_hashes_until_it_runs
     nobodys = WorkflowId(b"\x01" * 32)
     assert await world.chain.hash_only_phases(nobodys) == frozenset()
     assert await refused(StoreHashesOnly(nobodys, both)) == "UnknownWorkflow"
-    assert await refused(StoreHashesOnly(workflow, both), STRANGER) == "NotTheCreator"
+    assert await refused(StoreHashesOnly(workflow, both), THIRD_PARTY) == "NotTheCreator"
     assert await refused(StoreHashesOnly(workflow, frozenset({PhaseIndex(2)}))) == "PhasesOutOfRange"
-    await world.executed(workflow)
+    await world.execute(workflow)
     assert await refused(StoreHashesOnly(workflow, both)) == "WorkflowHasRun"
     assert await world.chain.hash_only_phases(workflow) == {SECOND}
 
 
 async def test_a_phase_may_be_worked_by_another_avs_s_operators(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition("w", (phase("a", avs=FOREIGN_AVS, threshold=7_500), phase("b")))
-    found = await world.chain.workflow(await world.registered(definition))
+    found = await world.chain.workflow(await world.register_workflow(definition))
     assert found is not None
-    assert [found.operator_set(index) for index in (FIRST, SECOND)] == [FOREIGN, HOME]
-    execution = await world.started(definition)
-    assert (await world.view(execution, FIRST)).operator_set == FOREIGN
+    assert [found.operator_set(index) for index in (FIRST, SECOND)] == [FOREIGN_SET_ID, MAIN_SET_ID]
+    execution = await world.register_and_execute(definition)
+    assert (await world.view(execution, FIRST)).operator_set == FOREIGN_SET_ID
     with pytest.raises(RevertedError) as refused:
         await world.send(await world.submission(execution, FIRST, b"r", (0,)))
     assert refused.value.error_name == "ThresholdNotMet", "3 of 4 suffice, 7 of 16 do not"
@@ -165,14 +165,14 @@ async def test_a_phase_without_operators_to_work_it_is_refused_wherever_it_stand
 ) -> None:
     for phases in ((phase("a", **changes),), (phase("a"), phase("b", 0, **changes))):
         with pytest.raises(RevertedError) as refused:
-            await world.registered(WorkflowDefinition("w", phases))
+            await world.register_workflow(WorkflowDefinition("w", phases))
         assert (refused.value.reason, refused.value.error_name) == (reason, error)
 
 
 async def test_a_set_without_stake_of_the_first_kind_works_nothing(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition("w", (phase("a", avs=FOREIGN_AVS),))
-    workflow = await world.registered(definition)
-    await world.republish(FOREIGN, [(0, 4), (0, 12)], 0)
+    workflow = await world.register_workflow(definition)
+    await world.republish(FOREIGN_SET_ID, [(0, 4), (0, 12)], 0)
     for call in (RegisterWorkflow(definition), ExecuteWorkflow(workflow, b"")):
         with pytest.raises(RevertedError) as refused:
             await world.send(call)
@@ -180,20 +180,20 @@ async def test_a_set_without_stake_of_the_first_kind_works_nothing(world: ChainU
 
 
 async def test_a_timeout_that_no_table_of_the_set_could_last_is_refused(world: ChainUnderTest) -> None:
-    await world.republish(OTHER, [(1,)], TIMEOUT_S)
+    await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S)
     lasting, too_long = (
         phase("a", operator_set=OTHER_SET),
         phase("b", 0, operator_set=OTHER_SET, timeout_s=601),
     )
-    await world.registered(WorkflowDefinition("w", (lasting,)))
+    await world.register_workflow(WorkflowDefinition("w", (lasting,)))
     with pytest.raises(RevertedError) as refused:
-        await world.registered(WorkflowDefinition("w", (lasting, too_long)))
+        await world.register_workflow(WorkflowDefinition("w", (lasting, too_long)))
     assert refused.value.error_name == "TimeoutExceedsStaleness"
     assert refused.value.reason is Reason.INVALID_DEFINITION
 
 
 async def test_where_there_is_no_fee_vault_no_ether_is_taken(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     for call in (RegisterWorkflow(ONE_PHASE, value_wei=1), ExecuteWorkflow(workflow, b"", value_wei=1)):
         with pytest.raises(RevertedError) as refused:
             await world.send(call)

@@ -14,16 +14,16 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow, FeeQuote
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
-from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.endpoints.http import MAX_ANSWER_BYTES, open_rpc
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.endpoints.http import MAX_RESPONSE_BYTES, open_rpc
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError, RevertedError
-from hourglass.reasons import UNANSWERED, Reason
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import ONE_PHASE, STRANGER, registrations
+from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, registrations
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.identifiers import (
     Address,
@@ -196,7 +196,7 @@ async def test_an_address_without_a_contract_is_refused() -> None:
 
 async def test_another_contract_is_no_state_machine_nor_is_the_one_behind_the_proxy() -> None:
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address])
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         behind = await anvil.request("eth_getStorageAt", str(deployed.state_machine), PROXIED, "latest")
         for address in (f"0x{behind[-40:]}", str(deployed.operator_table)):
             wrong = config(anvil.rpc_url).model_copy(update={"state_machine": address})
@@ -282,7 +282,7 @@ async def test_a_refusal_is_one_whatever_http_status_it_comes_with(
 
     async with connected(answer) as chain:
         read = partial(chain.logs_matching, ADDRESS, ())
-        ranges = [one async for one in in_ranges(read, BlockNumber(0), BlockNumber(1_999))]
+        ranges = [one async for one in read_in_ranges(read, BlockNumber(0), BlockNumber(1_999))]
     assert len(ranges) == 4
 
 
@@ -296,7 +296,7 @@ async def test_an_endpoint_that_does_not_serve_us_now_is_unreachable_and_its_sta
     async with connected(answer) as chain:
         with pytest.raises(ChainError) as error:
             await chain.head()
-    assert error.value.reason in UNANSWERED
+    assert error.value.reason in RETRYABLE_RPC_REASONS
     assert f"HTTP {status[:3]} on eth_getBlockByNumber: no more compute units." in error.value.detail
 
 
@@ -328,7 +328,7 @@ async def test_an_endpoint_that_was_asked_too_often_does_not_refuse_what_it_was_
 
 async def test_an_answer_that_would_fill_the_memory_is_not_read_to_its_end() -> None:
     """A few packed bytes are enough for one, and so are the events of very many blocks: fewer are asked for then."""
-    packed = gzip.compress(b'{"result": "%s"}' % bytes(MAX_ANSWER_BYTES).replace(b"\0", b"f"))
+    packed = gzip.compress(b'{"result": "%s"}' % bytes(MAX_RESPONSE_BYTES).replace(b"\0", b"f"))
     head = f"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {len(packed)}\r\n\r\n"
 
     async def answer(_request: dict[str, Any]) -> bytes:
@@ -640,7 +640,7 @@ async def test_a_transaction_whose_answer_was_lost_counts_as_sent() -> None:
         return result({"hash": request["params"][0]})
 
     async with connected(answer) as chain:
-        tx_hash = await chain.send(ExecuteWorkflow(WorkflowId(b"\x01" * 32), b""), PLAN, STRANGER)
+        tx_hash = await chain.send(ExecuteWorkflow(WorkflowId(b"\x01" * 32), b""), PLAN, THIRD_PARTY)
     assert asked == ["eth_sendRawTransaction"]
     assert len(tx_hash) == 32
 
@@ -653,7 +653,7 @@ async def test_a_transaction_that_the_endpoint_neither_takes_nor_has_was_not_sen
 
     async with connected(answer) as chain:
         with pytest.raises(ChainError) as error:
-            await chain.send(ExecuteWorkflow(WorkflowId(b"\x01" * 32), b""), PLAN, STRANGER)
+            await chain.send(ExecuteWorkflow(WorkflowId(b"\x01" * 32), b""), PLAN, THIRD_PARTY)
     assert error.value.reason is Reason.NONCE_USED
 
 
@@ -665,13 +665,13 @@ async def test_a_transaction_that_the_endpoint_had_before_counts_as_sent(words: 
         return result({"hash": request["params"][0]})
 
     async with connected(answer) as chain:
-        tx_hash = await chain.send(ExecuteWorkflow(WorkflowId(b"\x01" * 32), b""), PLAN, STRANGER)
+        tx_hash = await chain.send(ExecuteWorkflow(WorkflowId(b"\x01" * 32), b""), PLAN, THIRD_PARTY)
     assert len(tx_hash) == 32
 
 
 async def test_the_hash_that_is_computed_is_the_hash_that_the_chain_gives(shared_chain) -> None:
     async with shared_chain.world() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         receipt = await world.send(ExecuteWorkflow(workflow, b""))
         assert receipt.succeeded
         assert (await world.chain.receipt(receipt.tx_hash)) == receipt

@@ -18,12 +18,12 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.context import Context
-from hourglass.cli.doctor.feeds import feeds_take_values
-from hourglass.cli.doctor.other_chains import other_chains_take_results
+from hourglass.cli.doctor.feeds import check_stream_feeds
+from hourglass.cli.doctor.other_chains import check_destination_chains
 from hourglass.cli.doctor.resources import NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.errors import ChainError, HourglassError
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE
@@ -67,7 +67,7 @@ class TwoChains:
         return NodeResources(settings, absent, OpenedResource("the chain", self.home), absent)
 
     async def problems(self, node: str = "aggregator", **changes: Any) -> list[CheckResult]:
-        results = [result async for result in other_chains_take_results(self.resources(node, **changes))]
+        results = [result async for result in check_destination_chains(self.resources(node, **changes))]
         assert results
         return [result for result in results if result.verdict is not CheckStatus.PASSES]
 
@@ -105,7 +105,7 @@ async def test_node_starts_while_all_endpoints_are_down_and_fails_over(chains: T
         endpoint.errs = True
     # The first one rejects the WebSocket handshake.
     entry = chains.entry(**chains.fallbacks(), rpc_url=chains.endpoints[0].url.replace("http", "ws"))
-    async with open_remote(OtherChainConfig(**entry).settings()) as remote:
+    async with open_remote_deliveries(OtherChainConfig(**entry).settings()) as remote:
         chains.endpoints[2].errs = False
         assert (await remote.terms()).threshold == THRESHOLD
 
@@ -114,7 +114,7 @@ async def test_byzantine_endpoint_is_outvoted(chains: TwoChains) -> None:
     chains.endpoints[0].lies = {f"{THRESHOLD:064x}": f"{1:064x}"}
     for quorum, threshold in ((1, 1), (2, THRESHOLD)):
         config = OtherChainConfig(**chains.entry(**chains.fallbacks(), quorum=quorum))
-        async with open_remote(config.settings()) as remote:
+        async with open_remote_deliveries(config.settings()) as remote:
             assert (await remote.terms()).threshold == threshold
 
 
@@ -184,7 +184,7 @@ async def test_doctor_judges_each_feed_on_its_own_chain(chains: TwoChains) -> No
         data = load_contract(name).call("setConsumer", workflow, 0, *named)
         await sender.send(CallContract(Address.parse(chains.home_settings[name.lower()]), data))
     await chains.destination.disable(await chains.source.newest(home))
-    assert {result.about: result.reason async for result in feeds_take_values(chains.resources())} == {
+    assert {result.about: result.reason async for result in check_stream_feeds(chains.resources())} == {
         f"{near} on chain {home.chain_id}": None,
         f"{far} on chain {DESTINATION}": Reason.TABLE_DISABLED,
     }

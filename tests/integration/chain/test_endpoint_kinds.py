@@ -182,7 +182,7 @@ async def test_events_are_the_same_over_each_kind_of_several_contracts_too(
     scheme: str, shared_chain: SharedChain
 ) -> None:
     async with shared_chain.world() as world:
-        await world.started(ONE_PHASE)
+        await world.register_and_execute(ONE_PHASE)
         assert isinstance(world.chain, EvmChain)
         url = world.chain.rpc.url.replace("http", scheme, 1)
         async with EvmChain.connect(config(world, rpc_url=url)) as chain:
@@ -243,7 +243,7 @@ async def test_an_answer_that_is_far_too_long_is_a_refusal_of_that_request_alone
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """So that events are asked for in smaller parts."""
-    monkeypatch.setattr("hourglass.chain.endpoints.web3_provider.MAX_ANSWER_BYTES", 100_000)
+    monkeypatch.setattr("hourglass.chain.endpoints.web3_provider.MAX_RESPONSE_BYTES", 100_000)
 
     def answer(asked: dict[str, Any]) -> dict[str, Any]:
         found = ["0x" + "00" * 200_000] if asked["method"] == "eth_getLogs" else "0x1"

@@ -15,8 +15,8 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.endpoints.pool import Endpoints
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, watch
@@ -109,7 +109,7 @@ async def test_with_every_endpoint_down_it_says_so_and_recovers_with_the_first_t
 
 async def test_a_transaction_that_one_endpoint_swallows_arrives_through_another(several) -> None:
     async with several(2) as net:
-        workflow = await net.world.registered(ONE_PHASE)
+        workflow = await net.world.register_workflow(ONE_PHASE)
         net.endpoints[0].swallows = True
         sender = TransactionSender(net.chain, net.world.admin, timeout_s=TIMEOUT_S)
         assert (await sender.send(ExecuteWorkflow(workflow, b""))).succeeded
@@ -118,7 +118,7 @@ async def test_a_transaction_that_one_endpoint_swallows_arrives_through_another(
 
 async def test_a_table_that_many_want_at_once_is_read_once(several) -> None:
     async with several(1) as net:
-        view = await net.world.view(await net.world.started(ONE_PHASE), FIRST)
+        view = await net.world.view(await net.world.register_and_execute(ONE_PHASE), FIRST)
         which = view.operator_set, view.reference_timestamp
         async with asyncio.TaskGroup() as group:
             given_up = group.create_task(net.chain.operator_table(*which))
@@ -132,7 +132,7 @@ async def test_a_table_that_many_want_at_once_is_read_once(several) -> None:
 
 async def test_a_workflow_that_many_want_at_once_is_read_once(several) -> None:
     async with several(1) as net:
-        workflow = await net.world.registered(ONE_PHASE)
+        workflow = await net.world.register_workflow(ONE_PHASE)
         before = net.endpoints[0].asked["eth_call"]
         found = await asyncio.gather(*(net.chain.workflow(workflow) for _ in range(50)))
         assert all(one is found[0] is not None for one in found)
@@ -143,7 +143,7 @@ async def test_a_table_that_cannot_be_read_fails_for_all_who_want_it_and_is_read
     several,
 ) -> None:
     async with several(1) as net:
-        view = await net.world.view(await net.world.started(ONE_PHASE), FIRST)
+        view = await net.world.view(await net.world.register_and_execute(ONE_PHASE), FIRST)
         which = view.operator_set, view.reference_timestamp
         net.endpoints[0].refuses = "over the limit"
         outcomes = await asyncio.gather(
@@ -159,7 +159,7 @@ async def test_a_table_that_cannot_be_read_fails_for_all_who_want_it_and_is_read
 
 async def test_a_liar_in_the_minority_is_outvoted_and_set_aside(several) -> None:
     async with several(3, quorum=2) as net:
-        execution = await net.world.started(ONE_PHASE)
+        execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
         net.endpoints[0].lies = {truth.inputs_hash.hex(): "66" * 32}
         assert await net.chain.phase(execution, FIRST) == truth
@@ -170,7 +170,7 @@ async def test_a_liar_in_the_minority_is_outvoted_and_set_aside(several) -> None
 
 async def test_two_that_contradict_each_other_are_both_named_and_nothing_is_believed(several) -> None:
     async with several(2, quorum=2) as net:
-        execution = await net.world.started(ONE_PHASE)
+        execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
         net.endpoints[1].lies = {truth.inputs_hash.hex(): "66" * 32}
         for _ in range(3):
@@ -183,7 +183,7 @@ async def test_two_that_contradict_each_other_are_both_named_and_nothing_is_beli
 
 async def test_an_operator_table_is_what_a_quorum_holds(several) -> None:
     async with several(3, quorum=2) as net:
-        execution = await net.world.started(ONE_PHASE)
+        execution = await net.world.register_and_execute(ONE_PHASE)
         view = await net.world.view(execution, FIRST)
         truth = await net.world.chain.operator_table(view.operator_set, view.reference_timestamp)
         weight = f"{20:064x}"
@@ -206,15 +206,15 @@ async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_f
     async with several(3, quorum=2) as net:
         emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
-        net.endpoints[0].most_blocks = net.endpoints[1].most_blocks = 2
+        net.endpoints[0].max_block_range = net.endpoints[1].max_block_range = 2
         read = partial(net.chain.logs_matching, emitter, (b"\x01" * 32,))
-        found = [log async for _, logs in in_ranges(read, BlockNumber(0), head) for log in logs]
+        found = [log async for _, logs in read_in_ranges(read, BlockNumber(0), head) for log in logs]
         assert [log.data for log in found] == [b"\x02" * 32]
 
 
 async def test_an_endpoint_that_lags_a_little_is_asked_about_a_block_that_it_has(several) -> None:
     async with several(2, quorum=2) as net:
-        execution = await net.world.started(ONE_PHASE)
+        execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
         for _ in range(3):
             await net.world.mine()
@@ -227,7 +227,7 @@ async def test_an_endpoint_that_lags_a_little_is_asked_about_a_block_that_it_has
 
 async def test_fewer_answers_than_the_quorum_are_none(several) -> None:
     async with several(3, quorum=2) as net:
-        execution = await net.world.started(ONE_PHASE)
+        execution = await net.world.register_and_execute(ONE_PHASE)
         net.endpoints[0].errs = net.endpoints[1].errs = True
         with pytest.raises(ChainError) as few:
             await net.chain.phase(execution, FIRST)
@@ -243,7 +243,7 @@ async def test_a_watcher_whose_endpoint_dies_goes_on_at_one_that_lags_and_skips_
     several,
 ) -> None:
     async with several(2) as net:
-        workflow = await net.world.registered(ONE_PHASE)
+        workflow = await net.world.register_workflow(ONE_PHASE)
         start, seen = await net.world.chain.start_block(), list[LoggedEvent]()
 
         async def follow() -> None:
@@ -272,7 +272,7 @@ async def test_a_watcher_whose_endpoint_dies_goes_on_at_one_that_lags_and_skips_
 
 async def test_far_behind_the_head_a_range_is_read_from_an_endpoint_that_has_all_of_it(several) -> None:
     async with several(2) as net:
-        workflow = await net.world.registered(ONE_PHASE)
+        workflow = await net.world.register_workflow(ONE_PHASE)
         await net.world.send(ExecuteWorkflow(workflow, b""))
         last = (await net.world.chain.head()).number
         await net.chain.head()
@@ -285,7 +285,7 @@ async def test_an_endpoint_that_does_not_know_a_block_yet_is_not_believed_that_n
     several,
 ) -> None:
     async with several(2) as net:
-        workflow = await net.world.registered(ONE_PHASE)
+        workflow = await net.world.register_workflow(ONE_PHASE)
         await net.world.send(ExecuteWorkflow(workflow, b""))
         head = await net.chain.head()
         net.endpoints[1].lag, net.endpoints[1].guesses = 1, True
@@ -340,10 +340,10 @@ async def test_an_endpoint_that_answers_null_for_a_block_that_it_lacks_has_no_vo
     several,
 ) -> None:
     async with several(3, quorum=2) as net:
-        execution = await net.world.started(ONE_PHASE)
+        execution = await net.world.register_and_execute(ONE_PHASE)
         await net.world.mine()
         net.endpoints[2].lag, net.endpoints[2].says_null = 1, True
         for _ in range(3):
             assert await net.chain.phase(execution, FIRST) is not None
-        assert isinstance(net.chain.rpc, Endpoints)
+        assert isinstance(net.chain.rpc, EndpointPool)
         assert [one.reason for one in net.chain.rpc.members] == [None] * 3

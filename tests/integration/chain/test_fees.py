@@ -16,10 +16,10 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
-    HOME,
+    MAIN_SET_ID,
     OPERATORS,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TWO_PHASES,
     WEIGHTS,
     ChainUnderTest,
@@ -107,13 +107,13 @@ async def test_who_signed_shares_the_pool_by_stake_and_proves_it_with_the_pinned
     pool = await vault.pool(execution, FIRST)
     assert pool is not None
     signed = sum(WEIGHTS[1:])
-    assert (pool.operator_set, pool.amount, pool.signed_weight, pool.paid) == (HOME, POOL, signed, 0)
+    assert (pool.operator_set, pool.amount, pool.signed_weight, pool.paid) == (MAIN_SET_ID, POOL, signed, 0)
     table = bn254.table_of(await world.chain.operator_table(pool.operator_set, pool.reference_timestamp))
-    assert not await vault.signed(execution, FIRST, 0)
+    assert not await vault.has_signed(execution, FIRST, 0)
     for index in (1, 2, 3, 4):
-        assert await vault.signed(execution, FIRST, index)
+        assert await vault.has_signed(execution, FIRST, index)
         assert not await vault.has_claimed(execution, FIRST, index)
-        await world.send(vault.claim(execution, FIRST, table, index), STRANGER)
+        await world.send(vault.claim(execution, FIRST, table, index), THIRD_PARTY)
         assert await vault.has_claimed(execution, FIRST, index)
         credit = await vault.credit(None, OPERATORS[index])
         assert credit == pool.share_of(WEIGHTS[index]) == POOL * WEIGHTS[index] // signed
@@ -156,9 +156,9 @@ async def test_a_submitter_gets_back_what_its_gas_cost(world: ChainUnderTest, va
     credits, spent = [0], 0
     for _ in range(2):  # Whoever is paid for the first time needs a slot, which is not paid back.
         execution = await executed(world)
-        receipt = await world.send(await world.submission(execution, FIRST, b"\x01" * 32), STRANGER)
+        receipt = await world.send(await world.submission(execution, FIRST, b"\x01" * 32), THIRD_PARTY)
         spent = receipt.gas_used * receipt.effective_gas_price_wei
-        credits.append(await vault.credit(None, STRANGER.address))
+        credits.append(await vault.credit(None, THIRD_PARTY.address))
     assert 0.95 * spent < credits[2] - credits[1] <= spent
 
 
@@ -167,12 +167,12 @@ async def test_each_result_of_a_batch_gets_its_own_calldata_back(
 ) -> None:
     await set_schedule(vault, world.admin, replace(PRICES, max_gas_price_wei=10**12, gas_rate=10**18))
     await raise_base_fee(vault.chain)
-    sender, credits, receipts = TransactionSender(world.chain, STRANGER), [0], list[Receipt]()
+    sender, credits, receipts = TransactionSender(world.chain, THIRD_PARTY), [0], list[Receipt]()
     for count in (1, 8):  # The first payment needs a slot, which is not paid back.
         executions = [await executed(world) for _ in range(count)]
         calls = [await world.submission(execution, FIRST, b"\x01" * 32) for execution in executions]
         receipts = await asyncio.gather(*map(sender.send, calls))
-        credits.append(await vault.credit(None, STRANGER.address))
+        credits.append(await vault.credit(None, THIRD_PARTY.address))
     assert len({receipt.tx_hash for receipt in receipts}) == 1
     spent = sum(receipt.cost_wei for receipt in receipts)
     assert 0.985 * spent < credits[2] - credits[1] <= spent

@@ -14,7 +14,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import FIRST, SET, STRANGER, phase
+from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, phase
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -55,7 +55,7 @@ async def submission(
 
 async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address], with_fees=True)
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
         assert deployed.fee_vault is not None
         config = ChainConfig(
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
@@ -93,7 +93,7 @@ async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
 
 async def test_the_verifier_that_is_named_stays() -> None:
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address])
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         config = ChainConfig(
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )

@@ -14,13 +14,13 @@ from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.calls import start
+from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.client import Limits, open_schedules
 from hourglass.extensions.schedules.contracts.port import Occurrence
-from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS
-from hourglass.workflow.starting_event import StartingEvent, shortened
+from hourglass.workflow.starting_event import StartingEvent, hash_if_oversized
 from hourglass.workflow.triggers import chain_event
 
 ETHER = 10**18
@@ -56,20 +56,20 @@ async def test_contracts_tell_who_owns_a_schedule_who_started_it_and_who_is_trus
             await admin.send(schedules.create_for_events(creator, "echo", awaited, limits, ETHER))
             schedule = await schedules.newest_of(creator, for_events=True)
             assert await initiators.owner_of(schedule) == creator
-            assert await initiators.owner_of(STRANGER.address) == STRANGER.address
+            assert await initiators.owner_of(THIRD_PARTY.address) == THIRD_PARTY.address
             event = StartingEvent(creator, b"\x01" * 32, 0, tuple(filter(None, awaited.topics)), b"")
-            call = CallContract(schedule, start(Occurrence(schedule, 0, event)))
-            await TransactionSender(chain, STRANGER).send(call)
-            assert await initiators.starter_of(schedule, event) == STRANGER.address
+            call = CallContract(schedule, encode_start(Occurrence(schedule, 0, event)))
+            await TransactionSender(chain, THIRD_PARTY).send(call)
+            assert await initiators.starter_of(schedule, event) == THIRD_PARTY.address
 
-            false = shortened(replace(event, data=bytes(16_000)))
+            false = hash_if_oversized(replace(event, data=bytes(16_000)))
             assert await initiators.starter_of(schedule, false) == ZERO_ADDRESS
-            for other in (STRANGER.address, chain.state_machine):
+            for other in (THIRD_PARTY.address, chain.state_machine):
                 assert await initiators.starter_of(other, event) is None
 
-            assert not await initiators.is_trusted(creator, STRANGER.address)
-            await admin.send(deliveries.trusting(STRANGER.address))
-            assert await initiators.is_trusted(creator, STRANGER.address)
+            assert not await initiators.is_trusted(creator, THIRD_PARTY.address)
+            await admin.send(deliveries.build_set_starter_call(THIRD_PARTY.address))
+            assert await initiators.is_trusted(creator, THIRD_PARTY.address)
 
             vault: FeeVault | None = None
             for price_wei in (0, PRICES.phase_fee):

@@ -18,7 +18,7 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing import deployment
 from hourglass.testing.anvil import Anvil, find_anvil
-from hourglass.testing.chain_under_test import STRANGER, registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, registrations
 from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
@@ -67,7 +67,7 @@ def without_anvil(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("HOURGLASS_ANVIL", raising=False)
     monkeypatch.setenv("PATH", os.fspath(programs))
     monkeypatch.setenv("XDG_CACHE_HOME", os.fspath(tmp_path))
-    monkeypatch.setattr("hourglass.testing.anvil._from_npm", lambda: iter(()))
+    monkeypatch.setattr("hourglass.testing.anvil._find_in_node_modules", lambda: iter(()))
     return programs
 
 
@@ -194,7 +194,7 @@ async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole
 async def test_what_the_chain_has_lost_is_sent_again() -> None:
     async with Anvil.start() as anvil:
         await anvil.set_automine(False)
-        script = await DeploymentScript.by(anvil, anvil.accounts[0])
+        script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
         first, second = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
         async with asyncio.timeout(60 * PATIENCE), asyncio.TaskGroup() as group:
             running = group.create_task(script.run())
@@ -217,7 +217,7 @@ async def test_the_contracts_come_up_where_storage_is_dear(monkeypatch: pytest.M
 
     monkeypatch.setattr(deployment, "read_storage_prices", dear)
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address], with_fees=True)
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
         assert await anvil.request("eth_getCode", str(deployed.implementation), "latest") != "0x"
         newest = await anvil.request("eth_getBlockByNumber", "latest", False)
     assert int(newest["gasLimit"], 16) > 40_000_000

@@ -19,9 +19,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.port import Block
-from hourglass.chain.submitted_certificate import checked
+from hourglass.chain.submitted_certificate import decode_verified_certificate
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
-from hourglass.chain.tasks.open_tasks import TaskBook
+from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
@@ -70,7 +70,7 @@ async def test_tasks_are_read_as_they_were_created_and_expire_by_the_clock(anvil
         assert await mailbox.task(TaskHash(b"\x01" * 32)) is None
         head = await mailbox.head()
         logged = await mailbox.events(await mailbox.start_block(), head.number)
-        book = TaskBook()
+        book = TaskIndex()
         for one in logged:
             book.add(one.block, one.event)
             (same,) = [e for e in await mailbox.events_of(await block(mailbox, one.block)) if e == one]
@@ -216,7 +216,7 @@ async def test_a_result_is_taken_however_many_operators_are_absent(capped: Anvil
                 for one in await mailbox.events(receipt.block, receipt.block)
                 if isinstance(one.event, TaskVerified)
             )
-            certificate = checked(verified.certificate, about, table, backend)
+            certificate = decode_verified_certificate(verified.certificate, about, table, backend)
             assert certificate is not None
             assert signers_of(certificate, table) == {operator(0)}
         assert max(used) < 7_500_000, used

@@ -11,7 +11,7 @@ from web_server import listening
 
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.endpoints.opening import open_endpoint
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.web3_provider import open_web3
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -21,15 +21,15 @@ RANGE = {"fromBlock": "0x0", "toBlock": "0x2710"}
 TOO_MANY_BLOCKS = {"code": -32600, "message": "eth_getLogs is limited to 10 blocks on the free plan"}
 TOO_MANY_REQUESTS = {"code": 429, "message": "Your app has exceeded its compute units per second capacity"}
 
-Opened = Callable[[str], AbstractAsyncContextManager[Requests]]
+Opened = Callable[[str], AbstractAsyncContextManager[RpcConnection]]
 
 
-def node(url: str) -> AbstractAsyncContextManager[Requests]:
+def node(url: str) -> AbstractAsyncContextManager[RpcConnection]:
     return open_endpoint(EndpointConfig(url), TIMEOUT_S)
 
 
 @asynccontextmanager
-async def program(url: str) -> AsyncIterator[Requests]:
+async def program(url: str) -> AsyncIterator[RpcConnection]:
     """As `hourglass.client` asks by way of a program's own AsyncWeb3."""
     async with open_web3(url, TIMEOUT_S) as requests:
         yield requests

@@ -10,7 +10,7 @@ import pytest
 from effort import PATIENCE
 from shared_chain import SharedChain
 
-from aggregator.leader_rotation import Turns, insist
+from aggregator.leader_rotation import LeaderRotation, retry_forever
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.calls import ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.client import EvmChain
@@ -18,7 +18,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, certified, phase
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_submission, phase
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
@@ -102,7 +102,10 @@ async def chain(shared_chain: SharedChain, confirmations: int = 0) -> AsyncItera
         )
         async with EvmChain.connect(config) as client:
             sender = TransactionSender(
-                client, deployed.admin, timeout_s=TIMEOUT_S, nonces=NonceTracker(look_s=0.02, settle_s=0.1)
+                client,
+                deployed.admin,
+                timeout_s=TIMEOUT_S,
+                nonces=NonceTracker(poll_interval_s=0.02, settle_s=0.1),
             )
             event = (await sender.send(RegisterWorkflow(ONE_PHASE))).events[0].event
             assert isinstance(event, WorkflowRegistered)
@@ -158,7 +161,7 @@ async def test_a_completion_that_is_taken_back_opens_the_phase_again_and_is_subm
         view = await net.client.phase(execution, FIRST)
         assert view is not None
         table = await net.client.operator_table(view.operator_set, view.reference_timestamp)
-        submission = certified(net.client, execution, FIRST, b"r", view, table)
+        submission = build_submission(net.client, execution, FIRST, b"r", view, table)
         receipt = await net.sender.send(submission)
         await net.bury(depth)
         await net.caught_up()
@@ -181,7 +184,7 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
     before = WorkflowDefinition("changed", (phase("only", timeout_s=100),))
     now = WorkflowDefinition("changed", (phase("first", timeout_s=200), phase("second", timeout_s=300)))
     async with chain(shared_chain) as net:
-        source = PhaseSource(net.client, Turns(STRANGER.address), net.follower.history)
+        source = PhaseSource(net.client, LeaderRotation(THIRD_PARTY.address), net.follower.history)
         workflow = await _registered(net, before)
         assert await source.definitions.look_up([workflow], TIMEOUT_S) == {workflow: before}
         await net.anvil.reorg(1)
@@ -189,7 +192,7 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
         started = await _anew(net).send(ExecuteWorkflow(workflow, b""))
         await net.caught_up()
         for work in tuple(source.open_work(ChainTime(0))):
-            terms = await insist(partial(source.read_terms, work))
+            terms = await retry_forever(partial(source.read_context, work))
             assert terms.phase == now.phases[work.started.phase_index]
         assert len(started.events) == 1 + len(now.phases)
         known = await net.client.workflow(workflow)
@@ -203,7 +206,10 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
 def _anew(net: Chain) -> TransactionSender:
     """One that does not see to what a reorg took back."""
     return TransactionSender(
-        net.client, net.sender.account, timeout_s=TIMEOUT_S, nonces=NonceTracker(look_s=0.02, settle_s=0.1)
+        net.client,
+        net.sender.account,
+        timeout_s=TIMEOUT_S,
+        nonces=NonceTracker(poll_interval_s=0.02, settle_s=0.1),
     )
 
 

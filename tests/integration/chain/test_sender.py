@@ -13,7 +13,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, ChainUnderTest, chain_in_memory
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, ChainUnderTest, chain_in_memory
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -23,7 +23,7 @@ GAS, FEE_WEI, TIP_WEI = 1_000_000, 10**11, 10**9
 
 
 async def test_many_calls_at_once_are_sent_one_nonce_after_another(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     sender = TransactionSender(world.chain, world.admin, timeout_s=20)
     receipts = await asyncio.gather(
         *(sender.send(ExecuteWorkflow(workflow, bytes([number]))) for number in range(6))
@@ -38,7 +38,7 @@ async def test_many_calls_at_once_are_sent_one_nonce_after_another(world: ChainU
 
 
 async def test_a_nonce_that_somebody_else_used_is_skipped(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     sender = TransactionSender(world.chain, world.admin, timeout_s=20)
     await sender.send(ExecuteWorkflow(workflow, b"mine"))
     taken = await world.chain.next_nonce(world.admin.address)
@@ -49,20 +49,20 @@ async def test_a_nonce_that_somebody_else_used_is_skipped(world: ChainUnderTest)
 
 
 async def test_what_the_contract_would_refuse_is_never_sent(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
-    nonce = await world.chain.next_nonce(STRANGER.address)
+    execution = await world.register_and_execute(ONE_PHASE)
+    nonce = await world.chain.next_nonce(THIRD_PARTY.address)
     with pytest.raises(RevertedError) as refused:
-        await TransactionSender(world.chain, STRANGER).send(CheckPhaseTimeout(execution, FIRST))
+        await TransactionSender(world.chain, THIRD_PARTY).send(CheckPhaseTimeout(execution, FIRST))
     assert refused.value.error_name == "DeadlineNotPassed"
     assert "DeadlineNotPassed" in refused.value.detail
-    assert await world.chain.next_nonce(STRANGER.address) == nonce
+    assert await world.chain.next_nonce(THIRD_PARTY.address) == nonce
 
 
 async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     submission = await world.submission(execution, FIRST, b"r")
-    await world.hold_blocks()
-    accounts = (world.admin, STRANGER)
+    await world.disable_automine()
+    accounts = (world.admin, THIRD_PARTY)
     waiting = [await world.chain.next_nonce(account.address) + 1 for account in accounts]
     both = [
         asyncio.create_task(TransactionSender(world.chain, account, timeout_s=20).send(submission))
@@ -84,9 +84,9 @@ async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(wo
 
 
 async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     submission = await world.submission(execution, FIRST, b"r")
-    await world.hold_blocks()
+    await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
     first = asyncio.create_task(TransactionSender(world.chain, world.admin, timeout_s=20).send(submission))
 
@@ -94,11 +94,11 @@ async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world:
         return await world.chain.next_nonce(world.admin.address) == nonce + 1
 
     await until(waits)
-    idle = await world.chain.next_nonce(STRANGER.address)
+    idle = await world.chain.next_nonce(THIRD_PARTY.address)
     with pytest.raises(RevertedError) as refused:
-        await TransactionSender(world.chain, STRANGER, timeout_s=20).send(submission)
+        await TransactionSender(world.chain, THIRD_PARTY, timeout_s=20).send(submission)
     assert refused.value.reason is Reason.ALREADY_DECIDED
-    assert await world.chain.next_nonce(STRANGER.address) == idle
+    assert await world.chain.next_nonce(THIRD_PARTY.address) == idle
     await world.mine()
     assert (await first).succeeded
 
@@ -108,10 +108,10 @@ async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world:
 
 async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobody_s_way() -> None:
     async with chain_in_memory() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         ledger = ledger_of(world)
         sender = TransactionSender(
-            world.chain, world.admin, timeout_s=SOON_S, nonces=NonceTracker(look_s=SOON_S / 10)
+            world.chain, world.admin, timeout_s=SOON_S, nonces=NonceTracker(poll_interval_s=SOON_S / 10)
         )
         ledger.drop_transactions = True
         with pytest.raises(ChainError) as lost:
@@ -124,7 +124,7 @@ async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobod
 
 async def test_an_endpoint_that_fails_while_a_transaction_is_under_way_loses_nothing() -> None:
     async with chain_in_memory() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         failures = 3
 
         async def before(method: str) -> None:
@@ -143,7 +143,7 @@ async def test_an_endpoint_that_fails_while_a_transaction_is_under_way_loses_not
 
 async def test_a_transaction_that_could_not_be_handed_over_leaves_no_gap() -> None:
     async with chain_in_memory() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         refuse = True
 
         async def before(method: str) -> None:
@@ -160,7 +160,7 @@ async def test_a_transaction_that_could_not_be_handed_over_leaves_no_gap() -> No
 
 async def test_fees_above_the_cap_are_not_offered() -> None:
     async with chain_in_memory() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         sender = TransactionSender(world.chain, world.admin, spending=Spending(max_fee_gwei=0.1))
         with pytest.raises(ChainError) as refused:
             await sender.send(ExecuteWorkflow(workflow, b""))

@@ -26,7 +26,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, certified
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_submission
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
@@ -71,7 +71,7 @@ class Day:
         view = await self.chain.phase(execution, FIRST)
         assert view is not None
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
-        return certified(self.chain, execution, FIRST, b"r", view, table)
+        return build_submission(self.chain, execution, FIRST, b"r", view, table)
 
 
 @asynccontextmanager
@@ -85,7 +85,7 @@ async def bad_day(shared_chain: SharedChain) -> AsyncIterator[Day]:
                 chain,
                 deployed.admin,
                 timeout_s=TIMEOUT_S,
-                nonces=NonceTracker(patience_s=PATIENCE_S, look_s=LOOK_S, settle_s=SETTLE_S),
+                nonces=NonceTracker(patience_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
             )
             event = (await sender.send(RegisterWorkflow(ONE_PHASE))).events[0].event
             assert isinstance(event, WorkflowRegistered)
@@ -156,7 +156,7 @@ async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_wh
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(look_s=0.3, settle_s=SETTLE_S),
+            nonces=NonceTracker(poll_interval_s=0.3, settle_s=SETTLE_S),
         )
         nonce = await day.chain.mined_nonce(sender.account.address)
         pointless = asyncio.create_task(sender.send(submission))
@@ -166,7 +166,7 @@ async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_wh
         for waiting in (await day.pool()).values():
             await day.anvil.request("anvil_dropTransaction", waiting)
         other = TransactionSender(
-            day.chain, day.anvil.accounts[5], timeout_s=TIMEOUT_S, nonces=NonceTracker(look_s=LOOK_S)
+            day.chain, day.anvil.accounts[5], timeout_s=TIMEOUT_S, nonces=NonceTracker(poll_interval_s=LOOK_S)
         )
         outcomes = await mined(
             day, asyncio.gather(other.send(submission), pointless, behind, return_exceptions=True)
@@ -191,7 +191,7 @@ async def test_a_restarted_sender_pays_nothing_twice_and_clears_what_is_stuck(
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(patience_s=5.0, look_s=LOOK_S, settle_s=SETTLE_S),
+            nonces=NonceTracker(patience_s=5.0, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         )
         again = asyncio.create_task(restarted.send(submission))
         await asyncio.sleep(5 * LOOK_S)
@@ -216,7 +216,7 @@ async def test_what_an_earlier_run_left_stuck_is_outbid_and_the_way_is_free(
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(patience_s=PATIENCE_S, look_s=LOOK_S, settle_s=SETTLE_S),
+            nonces=NonceTracker(patience_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         )
         assert started(await mined(day, restarted.send(day.run(b"new")))) == b"new"
         assert await payloads(day) == [b"new"]
@@ -252,7 +252,7 @@ async def test_refusals_of_a_real_node_are_told_apart(shared_chain) -> None:
         nobody = Account(address_of(b"\x77" * 32), b"\x77" * 32)
         with pytest.raises(ChainError) as broke:
             await TransactionSender(day.chain, nobody, timeout_s=TIMEOUT_S).send(
-                CallContract(STRANGER.address, b"")
+                CallContract(THIRD_PARTY.address, b"")
             )
         assert broke.value.reason is Reason.INSUFFICIENT_FUNDS
         assert str(nobody.address) in str(broke.value), "whoever pays has to know which"
@@ -274,7 +274,7 @@ async def test_nothing_is_sent_or_offered_more_for_while_the_endpoint_serves_ano
                 chain,
                 day.sender.account,
                 timeout_s=TIMEOUT_S,
-                nonces=NonceTracker(patience_s=PATIENCE_S, look_s=LOOK_S, settle_s=SETTLE_S),
+                nonces=NonceTracker(patience_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
             )
             sending = asyncio.create_task(sender.send(day.run(b"once")))
             await until(lambda: _waits(day, 1))

@@ -10,7 +10,7 @@ from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, SetPa
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import STRANGER, TWO_PHASES, ChainUnderTest
+from hourglass.testing.chain_under_test import THIRD_PARTY, TWO_PHASES, ChainUnderTest
 from hourglass.workflow.identifiers import WorkflowId
 
 
@@ -49,7 +49,7 @@ async def test_a_refusal_has_the_contract_s_error_and_its_reason(world: ChainUnd
 
 
 async def test_a_sender_without_the_role_is_refused_as_it_would_be(world: ChainUnderTest) -> None:
-    outcomes = await simulate(evm(world), (SetPaused(True),), STRANGER.address)
+    outcomes = await simulate(evm(world), (SetPaused(True),), THIRD_PARTY.address)
     assert outcomes is not None
     assert outcomes[0].refusal is not None
     assert outcomes[0].refusal.reason is Reason.UNAUTHORIZED

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.gas_limits import GAS_CAP, MOST_SIMULATED
+from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.chain.transactions.storage_costs import (
-    USUAL,
+    STANDARD_PRICES,
     StoragePrices,
     guess_storage_prices,
     read_storage_prices,
@@ -20,12 +20,12 @@ from hourglass.testing.anvil import Anvil
 async def test_a_chain_tells_what_a_slot_and_a_byte_of_code_cost() -> None:
     async with Anvil.start() as anvil:
         prices = await read_storage_prices(anvil.rpc)
-    assert prices == USUAL == StoragePrices(slot=22_100, code_byte=200)
+    assert prices == STANDARD_PRICES == StoragePrices(slot=22_100, code_byte=200)
 
 
 def test_a_transaction_may_take_more_only_where_storage_is_charged_apart() -> None:
     assert StoragePrices(slot=22_100, code_byte=200).gas_cap == GAS_CAP
-    assert StoragePrices(slot=110_020, code_byte=1_530).gas_cap == MOST_SIMULATED
+    assert StoragePrices(slot=110_020, code_byte=1_530).gas_cap == MAX_SIMULATION_GAS
 
 
 def test_a_gas_limit_follows_the_price_of_storage() -> None:
@@ -55,4 +55,4 @@ async def test_an_endpoint_that_does_not_tell_is_named(answer: object, reason: R
     with pytest.raises(ChainError, match="http://node ") as error:
         await read_storage_prices(Endpoint())
     assert error.value.reason is reason
-    assert await guess_storage_prices(Endpoint()) == USUAL
+    assert await guess_storage_prices(Endpoint()) == STANDARD_PRICES

@@ -38,10 +38,10 @@ async def world(shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
 
 
 async def results(world: ChainUnderTest, count: int) -> list[SubmitPhaseResult]:
-    workflow = await world.registered(ONE_PHASE)
-    executions = [await world.executed(workflow, bytes([number])) for number in range(count)]
+    workflow = await world.register_workflow(ONE_PHASE)
+    executions = [await world.execute(workflow, bytes([number])) for number in range(count)]
     calls = [await world.submission(execution, FIRST, b"result") for execution in executions]
-    return [replace(call, is_contested=False, like=workflow) for call in calls]
+    return [replace(call, is_contested=False, gas_profile_key=workflow) for call in calls]
 
 
 async def test_only_the_first_of_their_kind_are_simulated(world: ChainUnderTest) -> None:
@@ -80,11 +80,11 @@ async def test_what_is_refused_after_all_has_the_next_ones_simulated(world: Chai
 
 async def test_whoever_comes_first_in_the_next_transaction_has_gas_enough(world: ChainUnderTest) -> None:
     """An operator that did not sign is proven in the first result of a simulation alone."""
-    workflow = await world.registered(ONE_PHASE)
-    executions = [await world.executed(workflow, bytes([number])) for number in range(3)]
+    workflow = await world.register_workflow(ONE_PHASE)
+    executions = [await world.execute(workflow, bytes([number])) for number in range(3)]
     signers = (1, 2, 3, 4)
     calls = [await world.submission(one, FIRST, b"result", signers) for one in executions]
-    calls = [replace(call, is_contested=False, like=workflow) for call in calls]
+    calls = [replace(call, is_contested=False, gas_profile_key=workflow) for call in calls]
     simulated = await evm(world).batch(calls, world.admin.address)
     remembered = await evm(world).batch(calls[::-1], world.admin.address)
     assert simulated is not None

@@ -16,13 +16,13 @@ from agent.checks import Identity
 from agent.self_check.membership import SetMembership
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, CoreContracts
-from hourglass.cli.config.models import NodeType, model_of
-from hourglass.cli.doctor.checks import examine
+from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import HOME
+from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import ChainId, ReferenceTimestamp
 
@@ -58,7 +58,7 @@ async def test_endpoint_without_old_state_names_the_setting(
         endpoint.forgets = True
         async with world.chain(eigenlayer=None, rpc_url=endpoint.url) as chain:
             membership = SetMembership()
-            await membership.look(chain, cast("Identity", None), [SET])
+            await membership.refresh(chain, cast("Identity", None), [SET])
     objection = membership.sets[SET]
     assert objection is not None
     assert f"{SETTING} to an archive endpoint" in objection.advice
@@ -78,7 +78,7 @@ async def test_local_verifier_needs_no_setting(shared_chain: SharedChain) -> Non
         await chain.require_table_source()
         assert not await chain.uses_eigenlayer()
         with pytest.raises(ChainError) as caught:
-            await chain.operator_table(HOME, ReferenceTimestamp(5))
+            await chain.operator_table(MAIN_SET_ID, ReferenceTimestamp(5))
     assert caught.value.advice == Reason.TABLE_UNAVAILABLE.advice
 
 
@@ -96,7 +96,9 @@ async def test_nodes_do_not_start_and_doctor_names_the_setting(tmp_path: Path) -
             started = await asyncio.to_thread(run, node, "run", "--config", str(file), cwd=tmp_path)
             assert (started.returncode, started.stdout) == (2, ""), started.stderr
             assert SETTING in started.stderr
-            results = await examine(NodeType(node), model_of(NodeType(node)).model_validate(settings))
+            results = await run_checks(
+                NodeType(node), load_settings_model(NodeType(node)).model_validate(settings)
+            )
             (contract,) = (result for result in results if result.check == "contract")
             assert contract.verdict is CheckStatus.STOPS
             assert SETTING in contract.remedy

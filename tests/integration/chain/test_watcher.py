@@ -10,7 +10,7 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflo
 from hourglass.chain.codec import load_contract
 from hourglass.chain.log_bloom import may_have_events
 from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, ChainUnderTest
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, ChainUnderTest
 from hourglass.workflow.events import (
     LoggedEvent,
     PhaseCompleted,
@@ -37,7 +37,7 @@ async def until_caught_up(world: ChainUnderTest, first: BlockNumber) -> list[Wat
 
 
 async def test_a_restarted_watcher_goes_on_where_it_stopped(world: ChainUnderTest) -> None:
-    execution = await world.started(ONE_PHASE)
+    execution = await world.register_and_execute(ONE_PHASE)
     before = await until_caught_up(world, await world.chain.start_block())
     stopped = before[-1]
     assert isinstance(stopped, HeadAdvanced)
@@ -56,11 +56,11 @@ async def test_a_header_s_filter_holds_the_state_machine_s_events(shared_chain) 
         block = await world.chain.block(receipt.block)
         assert block is not None
         assert may_have_events(block.log_bloom, world.chain.state_machine)
-        assert not may_have_events(block.log_bloom, STRANGER.address)
+        assert not may_have_events(block.log_bloom, THIRD_PARTY.address)
 
 
 async def test_a_reorg_is_told_and_what_it_removed_is_taken_back(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     await world.send(ExecuteWorkflow(workflow, b"stays"))
     await world.mine()
     lost = await world.send(ExecuteWorkflow(workflow, b"goes"))
@@ -87,7 +87,7 @@ async def test_a_reorg_is_told_and_what_it_removed_is_taken_back(world: ChainUnd
 
 
 async def test_what_is_mined_while_it_watches_is_delivered_once_and_in_order(world: ChainUnderTest) -> None:
-    workflow = await world.registered(ONE_PHASE)
+    workflow = await world.register_workflow(ONE_PHASE)
     seen: list[LoggedEvent] = []
     wanted = 5
 

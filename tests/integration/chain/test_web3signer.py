@@ -78,7 +78,7 @@ async def refused_digest(account: Web3SignerAccount) -> SignerError:
 
 async def test_it_signs_as_the_key_itself_would(signer: Web3Signer) -> None:
     account = account_of(signer)
-    await account.prove()
+    await account.check_signer()
     assert await account.sign_transaction(TRANSACTION) == await LOCAL.sign_transaction(TRANSACTION)
     assert await asyncio.to_thread(account.sign, DIGEST) == LOCAL.sign(DIGEST)
     assert account.address == ADDRESS
@@ -194,7 +194,7 @@ async def test_whatever_else_it_says_is_no_signature(signer: Web3Signer, said: s
 
     account = account_of(signer)
     await asyncio.to_thread(account.sign, DIGEST)
-    signer.answer = answer
+    signer.handle_request = answer
     assert (await refused_digest(account)).reason is Reason.SIGNER_FALSE
     assert (await refused_transaction(account)).reason is Reason.SIGNER_FALSE
     error = await refused_digest(account_of(signer))
@@ -209,7 +209,7 @@ async def test_a_status_of_http_is_no_signature(signer: Web3Signer, status: int,
     async def answer(_: web.Request) -> web.Response:
         return web.Response(status=status, headers={"Location": "/elsewhere"})
 
-    signer.answer = answer
+    signer.handle_request = answer
     account = account_of(signer)
     assert (await refused_transaction(account)).reason is reason
     assert (await refused_digest(account)).reason is reason
@@ -227,7 +227,7 @@ async def test_a_host_that_the_server_does_not_list_is_told_with_the_setting(
     async def answer(_: web.Request) -> web.Response:
         return web.Response(status=403, text=said, content_type="application/json")
 
-    signer.answer = answer
+    signer.handle_request = answer
     for error in (await refused_transaction(account_of(signer)), await refused_digest(account_of(signer))):
         assert error.reason is Reason.SIGNER_REFUSED
         assert "Host not authorized" in error.detail
@@ -243,7 +243,7 @@ async def test_a_server_that_takes_too_long_is_not_waited_for(signer: Web3Signer
             await asyncio.sleep(0.1)
         return response
 
-    signer.answer = answer
+    signer.handle_request = answer
     error = await refused_transaction(account_of(signer, timeout_s=0.3))
     assert error.reason is Reason.SIGNER_UNREACHABLE
     assert "TimeoutError" in error.detail
@@ -257,7 +257,7 @@ async def test_an_answer_without_end_is_cut_off(signer: Web3Signer) -> None:
             await response.write(b" " * 65_536)
         return response
 
-    signer.answer = answer
+    signer.handle_request = answer
     error = await refused_transaction(account_of(signer))
     assert "longer than 1048576 bytes" in error.detail
 
@@ -280,7 +280,7 @@ def server_tls(client_ca: Path | None = None) -> ssl.SSLContext:
 
 async def test_over_tls_the_server_is_who_the_certificate_says() -> None:
     async with serving(server(), server_tls()) as signer:
-        await account_of(signer, ca_file=TLS / "localhost.pem").prove()
+        await account_of(signer, ca_file=TLS / "localhost.pem").check_signer()
         signer.asked.clear()
         for distrusting in (account_of(signer, ca_file=TLS / "stranger.pem"), account_of(signer)):
             error = await refused_transaction(distrusting)
@@ -292,7 +292,7 @@ async def test_over_tls_the_server_is_who_the_certificate_says() -> None:
 async def test_it_tells_who_asks_by_a_certificate() -> None:
     mine = {"client_certificate_file": TLS / "localhost.pem", "client_key_file": TLS / "localhost.key"}
     async with serving(server(), server_tls(client_ca=TLS / "localhost.pem")) as signer:
-        await account_of(signer, ca_file=TLS / "localhost.pem", **mine).prove()
+        await account_of(signer, ca_file=TLS / "localhost.pem", **mine).check_signer()
         signer.asked.clear()
         error = await refused_transaction(account_of(signer, ca_file=TLS / "localhost.pem"))
         assert error.reason is Reason.SIGNER_UNREACHABLE
@@ -332,7 +332,7 @@ def test_certificates_that_cannot_be_read_are_named(name: str) -> None:
 async def test_transactions_are_in_no_log(signer: Web3Signer) -> None:
     with capture_logs() as logs:
         account = account_of(signer)
-        await account.prove()
+        await account.check_signer()
         await account.sign_transaction(TRANSACTION)
     assert logs == []
     assert json.dumps(repr(account)).count("0x") == 2
@@ -353,7 +353,7 @@ async def test_on_a_real_chain_its_transactions_are_mined_and_its_refusals_are_t
     signer: Web3Signer, shared_chain: SharedChain
 ) -> None:
     async with shared_chain.world() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         signer.secrets, signer.chain_id = (world.admin.secret,), world.chain.chain_id
         config = Web3SignerConfig(url=signer.url, address=str(world.admin.address))
         sender = TransactionSender(world.chain, Web3SignerAccount.from_config(config), timeout_s=20)

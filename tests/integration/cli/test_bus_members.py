@@ -9,7 +9,7 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FOREIGN, HOME, NO_SET, ChainUnderTest
+from hourglass.testing.chain_under_test import FOREIGN_SET_ID, MAIN_SET_ID, NO_SET, ChainUnderTest
 from messages.subjects import agent_consumer, aggregator_consumer, set_token
 
 Connect = Callable[[], Awaitable[EvmChain]]
@@ -32,9 +32,9 @@ async def test_operators_come_from_the_newest_tables_and_aggregators_from_the_co
     world: ChainUnderTest, connect: Connect
 ) -> None:
     assert isinstance(world.chain, EvmChain)
-    table = (await operator_set_state(world.chain, HOME)).table
+    table = (await operator_set_state(world.chain, MAIN_SET_ID)).table
     assert table is not None
-    members = {one.name: one.access for one in await find_members(wanted(str(HOME.number)), connect)}
+    members = {one.name: one.access for one in await find_members(wanted(str(MAIN_SET_ID.number)), connect)}
     agents = {agent_consumer(one.address) for one in table.operators}
     aggregators = {aggregator_consumer(one) for one in await world.chain.aggregators()}
     assert agents
@@ -42,16 +42,16 @@ async def test_operators_come_from_the_newest_tables_and_aggregators_from_the_co
     assert members.keys() == agents | aggregators
     spoken = members[agent_consumer(table.operators[0].address)].publishes
     assert spoken
-    assert all(subject.split(".")[1] == set_token(HOME) for subject in spoken)
+    assert all(subject.split(".")[1] == set_token(MAIN_SET_ID) for subject in spoken)
 
 
 async def test_an_operator_speaks_in_each_of_its_sets(connect: Connect) -> None:
-    members = await find_members(wanted(str(HOME), str(FOREIGN)), connect)
+    members = await find_members(wanted(str(MAIN_SET_ID), str(FOREIGN_SET_ID)), connect)
     sets = {subject.split(".")[1] for one in members for subject in one.access.publishes}
-    assert sets == {set_token(HOME), set_token(FOREIGN)}
+    assert sets == {set_token(MAIN_SET_ID), set_token(FOREIGN_SET_ID)}
 
 
 async def test_a_set_without_a_table_locks_nobody_out(connect: Connect) -> None:
     with pytest.raises(ConfigError) as caught:
-        await find_members(wanted(str(HOME), str(NO_SET)), connect)
+        await find_members(wanted(str(MAIN_SET_ID), str(NO_SET)), connect)
     assert caught.value.reason is Reason.TABLE_UNAVAILABLE

@@ -15,7 +15,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes.aggregator_account import change_account
 from hourglass.errors import ConfigError
-from hourglass.testing.chain_under_test import STRANGER, ChainUnderTest
+from hourglass.testing.chain_under_test import THIRD_PARTY, ChainUnderTest
 from hourglass.workflow.identifiers import Address
 
 NEW = Account(address_of(b"\x44" * 32), b"\x44" * 32)
@@ -37,17 +37,17 @@ async def test_the_new_account_is_listed_first_and_gets_all_once_the_former_one_
 
     async def change(new: Address = NEW.address) -> Any:
         async with AsyncExitStack() as stack:
-            await change_account(Context(stack, network), STRANGER, new, True, Format.json)
+            await change_account(Context(stack, network), THIRD_PARTY, new, True, Format.json)
         return json.loads(capsys.readouterr().out)
 
     with pytest.raises(ConfigError, match="create a new key"):
-        await change(STRANGER.address)
-    before = await chain.balance(STRANGER.address)
+        await change(THIRD_PARTY.address)
+    before = await chain.balance(THIRD_PARTY.address)
     assert "stop the aggregator" in (await change())["next"]
-    assert await chain.aggregators() == (STRANGER.address, NEW.address)
+    assert await chain.aggregators() == (THIRD_PARTY.address, NEW.address)
     assert await chain.balance(NEW.address) == 0
 
     assert (await change())["next"] == "Start the aggregator with the new account."
     assert await chain.aggregators() == (NEW.address,)
     assert await chain.balance(NEW.address) > before * 0.999
-    assert await chain.balance(STRANGER.address) < before * 0.001
+    assert await chain.balance(THIRD_PARTY.address) < before * 0.001

@@ -63,7 +63,7 @@ class Scene:
         return feed
 
     async def completed(self, result: bytes) -> str:
-        execution = await self.world.executed(self.workflow)
+        execution = await self.world.execute(self.workflow)
         await self.world.send(await self.world.submission(execution, FIRST, result))
         return "0x" + execution.hex()
 
@@ -85,7 +85,7 @@ async def scene(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Scen
         }
         network.write_text(yaml.safe_dump({"chain": settings, "key": {"file": str(key)}}))
         assert isinstance(world.chain, EvmChain)
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         yield Scene(world, world.chain, deployed.deliveries, workflow, network)
 
 
@@ -114,7 +114,7 @@ async def test_what_can_not_be_delivered_is_named(scene: Scene) -> None:
     done = await scene.completed(PRICE)
     with pytest.raises(ConfigError, match="has no consumer"):
         await scene.run("workflow", "deliver", done, "only")
-    running = "0x" + (await scene.world.executed(scene.workflow)).hex()
+    running = "0x" + (await scene.world.execute(scene.workflow)).hex()
     with pytest.raises(ConfigError, match="has not completed"):
         await scene.run("workflow", "deliver", running, "only")
     with pytest.raises(ConfigError, match="no execution"):

@@ -22,14 +22,14 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.app import app
-from hourglass.cli.deploy.stream_feed import expiry_warning, table_age
+from hourglass.cli.deploy.stream_feed import choose_table_age, expiry_warning
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
-from hourglass.extensions.delivery.contracts.stream_feed import read_feed, updating
+from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
-    HOME,
+    MAIN_SET_ID,
     MEMBERS,
     WEIGHTS,
     ChainUnderTest,
@@ -53,7 +53,7 @@ class Ticker:
     """A chain with a registered stream."""
 
     anvil: DevelopmentChain
-    deployed: Deployment
+    deployed_address: Deployment
     world: ChainUnderTest
     network_file: Path
 
@@ -69,16 +69,16 @@ class Ticker:
         """Submit a current value that all operators of the latest table have signed."""
         await self.world.advance(1)
         chain, creator = evm(self.world), self.world.admin.address
-        table = (await operator_set_state(chain, HOME)).table
+        table = (await operator_set_state(chain, MAIN_SET_ID)).table
         assert isinstance(table, OperatorTable)
         value = StreamValue((await chain.head()).timestamp, 1, price.to_bytes(32, "big"))
         proof = StreamProof(1, 1, creator, Attempt(1), Tick(1), Round(0), value, b"")
-        source = StreamSource(chain.chain_id, chain.state_machine, creator, "ticker", FIRST, b"", HOME)
+        source = StreamSource(chain.chain_id, chain.state_machine, creator, "ticker", FIRST, b"", MAIN_SET_ID)
         message, backend = proof.message_hash(source), default_backend()
         digest = certificate_digest(table.reference_timestamp, message)
-        signatures = {member.operator: sign(member.key, digest, backend) for member in MEMBERS[HOME]}
+        signatures = {member.operator: sign(member.key, digest, backend) for member in MEMBERS[MAIN_SET_ID]}
         certificate = certify(table, message, signatures, backend).encode()
-        await self.world.send(updating(feed, replace(proof, certificate=certificate)))
+        await self.world.send(build_update_call(feed, replace(proof, certificate=certificate)))
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ async def ticker(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Tic
         shared_chain.as_deployed() as (anvil, deployed),
         chain_with_contracts(anvil, deployed) as world,
     ):
-        await world.registered(WorkflowDefinition("ticker", (STREAM,)))
+        await world.register_workflow(WorkflowDefinition("ticker", (STREAM,)))
         key, network_file = tmp_path / "key", tmp_path / "network.yaml"
         key.write_text(world.admin.secret.hex())
         key.chmod(0o600)
@@ -109,10 +109,10 @@ async def test_a_default_feed_rejects_a_drained_set_and_an_expired_table(ticker:
     with pytest.raises(RevertedError) as expired:
         await ticker.update(feed, 666)
     assert (expired.value.error_name, expired.value.reason) == ("TableExpired", Reason.TABLE_STALE)
-    await ticker.world.republish(HOME, [(1,)] * len(WEIGHTS), 0)
+    await ticker.world.republish(MAIN_SET_ID, [(1,)] * len(WEIGHTS), 0)
     with pytest.raises(RevertedError, match="RequiredStakeNotMet"):
         await ticker.update(feed, 666)
-    await ticker.world.republish(HOME, [(weight,) for weight in WEIGHTS], 0)
+    await ticker.world.republish(MAIN_SET_ID, [(weight,) for weight in WEIGHTS], 0)
     await ticker.update(feed, 8)
     assert (await read_feed(ticker.world.chain, feed)).latest.price == 8
 
@@ -132,9 +132,15 @@ async def test_options_set_the_limits_and_impossible_ones_are_rejected(ticker: T
 
 
 async def test_a_released_feed_still_takes_values_and_shows_that_it_has_no_limits(ticker: Ticker) -> None:
-    deployed, creator = ticker.deployed, str(ticker.world.admin.address)
+    deployed, creator = ticker.deployed_address, str(ticker.world.admin.address)
     stream = ticker.anvil.chain_id, str(deployed.state_machine), creator, keccak(b"ticker"), 0, keccak(b"")
-    signers = (str(HOME.avs), HOME.number), str(deployed.operator_table), False, 6_667, 8 * DAY_S
+    signers = (
+        (str(MAIN_SET_ID.avs), MAIN_SET_ID.number),
+        str(deployed.operator_table),
+        False,
+        6_667,
+        8 * DAY_S,
+    )
     arguments = (*stream, *signers), 1, 60, 2, bytes(32), ""
     feed = await released_machines.deploy_released(ticker.anvil, "StreamFeed", *arguments)
     await ticker.update(feed, 7)
@@ -149,8 +155,8 @@ async def test_a_released_feed_still_takes_values_and_shows_that_it_has_no_limit
 def test_the_default_age_covers_a_stream_on_weekly_tables(
     timeout_days: int, age_days: int, warns: bool
 ) -> None:
-    weekly = OperatorSetState(HOME, None, 0, (), None, renewed_every_s=7 * DAY_S)
+    weekly = OperatorSetState(MAIN_SET_ID, None, 0, (), None, renewed_every_s=7 * DAY_S)
     stream = replace(STREAM, timeout_s=timeout_days * DAY_S)
-    age_s = table_age(None, stream, weekly)
+    age_s = choose_table_age(None, stream, weekly)
     assert age_s == age_days * DAY_S
     assert bool(expiry_warning(age_s, stream, weekly, ChainTime(0))) is warns

@@ -23,7 +23,7 @@ from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import (
     FIRST,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TWO_PHASES,
     ChainUnderTest,
     chain_with_contracts,
@@ -79,7 +79,7 @@ async def test_a_running_execution_goes_on_with_the_new_code_and_the_way_back_is
     version: str, shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with released(shared_chain, tmp_path, version) as it:
-        running = await it.world.started(TWO_PHASES)
+        running = await it.world.register_and_execute(TWO_PHASES)
         await it.world.send(await it.world.submission(running, FIRST, b"agreed"))
 
         assert await it.run() == Exit.USAGE
@@ -110,7 +110,7 @@ async def test_the_way_back_to_an_older_version_is_open_until_something_is_store
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with released(shared_chain, tmp_path, "0.3.0") as it:
-        running = await it.world.started(TWO_PHASES)
+        running = await it.world.register_and_execute(TWO_PHASES)
         await it.run("--yes")
         await it.run("--to", str(it.code), "--yes")
         assert await it.version() == "0.3.0"
@@ -124,7 +124,7 @@ async def test_for_a_multi_signature_account_the_call_is_printed(
         admin, owner = it.world.admin, Address(b"\x5a" * 20)
         machine = evm(it.world).state_machine
         (role,) = await evm(it.world).view(MACHINE, machine, "UPGRADER_ROLE")
-        script = await DeploymentScript.by(it.anvil, admin)
+        script = await DeploymentScript.for_account(it.anvil, admin)
         vault = script.deploy("FeeVault", str(machine), str(it.code))
         await script.run()
         for function, *arguments in (
@@ -135,7 +135,7 @@ async def test_for_a_multi_signature_account_the_call_is_printed(
         ):
             await it.world.send(CallContract(machine, MACHINE.call(function, *arguments)))
 
-        told = await it.run("--yes", account=STRANGER)
+        told = await it.run("--yes", account=THIRD_PARTY)
         assert told["may upgrade"] == str(owner)
         assert await it.version() == "0.3.0"
         assert str(owner) in told["to do"]
@@ -148,4 +148,4 @@ async def test_for_a_multi_signature_account_the_call_is_printed(
         while await it.anvil.request("eth_getTransactionReceipt", sent_as) is None:
             await asyncio.sleep(0.01)
         assert await it.version() == VERSIONS[-1]
-        assert (await it.run("--yes", account=STRANGER))["way back"].endswith(str(it.code))
+        assert (await it.run("--yes", account=THIRD_PARTY))["way back"].endswith(str(it.code))

@@ -8,7 +8,7 @@ from faulty_endpoint import faulty_endpoint
 
 from hourglass.cli.devkit.context import load_devkit_settings, read_context
 from hourglass.cli.devkit.deployment import deploy_l2
-from hourglass.cli.devkit.wallet import refuse_known_accounts
+from hourglass.cli.devkit.wallet import reject_anvil_accounts
 from hourglass.errors import ConfigError
 from hourglass.testing.anvil import Anvil
 
@@ -33,4 +33,4 @@ async def test_nothing_is_deployed_with_anvils_accounts_where_money_has_worth(
 
 async def test_on_a_development_chain_they_are_what_one_has() -> None:
     async with Anvil.start() as anvil:
-        await refuse_known_accounts(anvil.rpc, {"deployer_private_key": anvil.accounts[0].address})
+        await reject_anvil_accounts(anvil.rpc, {"deployer_private_key": anvil.accounts[0].address})

@@ -18,8 +18,8 @@ from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.config.models import NodeType, model_of
-from hourglass.cli.doctor.checks import examine
+from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
 from hourglass.project.workflow_files import load_workflow
@@ -56,12 +56,12 @@ async def examined(
     name = "aggregator-1" if node is NodeType.aggregator else "operator-1"
     settings = yaml.safe_load((network.folder / name / "config.yaml").read_text("utf-8"))
     change(settings, network.folder)
-    return await examine(node, checked(node, settings))
+    return await run_checks(node, checked(node, settings))
 
 
 def checked(node: NodeType, settings: dict[str, Any]) -> Any:
     """As its model takes them."""
-    return model_of(node).model_validate(settings)
+    return load_settings_model(node).model_validate(settings)
 
 
 def ills(findings: list[CheckResult]) -> list[CheckResult]:
@@ -87,7 +87,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
     network: LocalNetwork,
 ) -> None:
     async with faulty_endpoint(network.anvil.rpc_url) as endpoint:
-        endpoint.most_blocks = 3
+        endpoint.max_block_range = 3
 
         def limited(settings: dict[str, Any], _: Path) -> None:
             settings["chain"]["rpc_url"] = endpoint.url
@@ -107,7 +107,7 @@ async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node:
             settings["chain"]["rpc_url"] = endpoint.url
 
         findings = await examined(network, node, limited)
-    assert not grade(findings).is_fit
+    assert not grade(findings).is_ready
     assert any("429" in one.seen and one.reason is Reason.RATE_LIMITED for one in ills(findings)), findings
 
 
@@ -123,7 +123,7 @@ async def test_each_request_that_an_endpoint_does_not_answer_costs_a_node_its_gr
         for method in sorted(endpoint.asked):
             endpoint.too_many = frozenset({method})
             findings = await examined(network, NodeType.aggregator, limited)
-            assert not grade(findings).is_fit, method
+            assert not grade(findings).is_ready, method
             assert {one.reason for one in ills(findings)} == {Reason.RATE_LIMITED}, findings
 
 
@@ -159,7 +159,7 @@ async def test_a_signer_that_is_well_is_an_a(network: LocalNetwork) -> None:
         "chain_id": of_agent["chain"]["chain_id"],
         "state_machine": of_agent["chain"]["state_machine"],
     }
-    findings = await examine(NodeType.signer, checked(NodeType.signer, settings))
+    findings = await run_checks(NodeType.signer, checked(NodeType.signer, settings))
     assert [one.check for one in findings] == ["keys", "secrets", "journal", "journal"]
     assert grade(findings) is Grade.A
 

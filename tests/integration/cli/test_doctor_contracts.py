@@ -23,12 +23,12 @@ from hourglass.cli.app import app
 from hourglass.cli.doctor.contracts import check_contracts
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.consumers import naming
+from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.project.contract_addresses import write_addresses
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,
-    HOME,
+    MAIN_SET_ID,
     SECOND,
     TWO_PHASES,
     ChainUnderTest,
@@ -47,19 +47,19 @@ class Network:
     """A chain with this release's contracts, and an empty project folder."""
 
     anvil: DevelopmentChain
-    deployed: Deployment
+    deployed_address: Deployment
     world: ChainUnderTest
     folder: Path
 
     @property
     def chain_settings(self) -> dict[str, Any]:
         names = "state_machine", "deliveries", "schedules"
-        addresses = {name: str(getattr(self.deployed, name)) for name in names}
+        addresses = {name: str(getattr(self.deployed_address, name)) for name in names}
         return {"rpc_url": self.anvil.rpc_url, "chain_id": self.anvil.chain_id, **addresses}
 
     async def doctor(self, *options: str, chain: dict[str, str] | None = None, **settings: Any) -> Any:
         file = self.folder / "network.yaml"
-        defaults = {"chain": self.chain_settings | (chain or {}), "judge": str(self.deployed.judge)}
+        defaults = {"chain": self.chain_settings | (chain or {}), "judge": str(self.deployed_address.judge)}
         file.write_text(yaml.safe_dump(defaults | settings))
         words = "doctor", "contracts", "--network", str(file), "--json", *options
         ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
@@ -68,9 +68,9 @@ class Network:
 
     def arguments(self, name: str) -> tuple[object, ...]:
         """Constructor arguments that both the released and the current contract accept."""
-        machine, table = str(self.deployed.state_machine), str(self.deployed.operator_table)
-        consumer = str(self.deployed.deliveries), str(self.world.admin.address), "w"
-        operator_set = str(HOME.avs), HOME.number
+        machine, table = str(self.deployed_address.state_machine), str(self.deployed_address.operator_table)
+        consumer = str(self.deployed_address.deliveries), str(self.world.admin.address), "w"
+        operator_set = str(MAIN_SET_ID.avs), MAIN_SET_ID.number
         source = 1, machine, machine, bytes(32), 0, bytes(32), operator_set, table, False, 6_667, 60
         return {
             "FixedCall": (*consumer, machine, b"\x01"),
@@ -88,9 +88,11 @@ class Network:
 
     async def register(self, *consumers: Address) -> None:
         """Register the next version of one workflow, with a consumer for each phase."""
-        workflow = await self.world.registered(TWO_PHASES)
+        workflow = await self.world.register_workflow(TWO_PHASES)
         for index, consumer in zip((FIRST, SECOND), consumers, strict=True):
-            await self.world.send(naming(self.deployed.deliveries, workflow, index, Consumer(consumer)))
+            await self.world.send(
+                build_set_consumer_call(self.deployed_address.deliveries, workflow, index, Consumer(consumer))
+            )
 
 
 @pytest.fixture
@@ -128,8 +130,8 @@ async def test_current_contracts_and_sound_released_ones_pass(network: Network) 
     "fixture", [released_schedules.FIRST, released_schedules.SECOND], ids=["first", "second"]
 )
 async def test_released_contracts_in_settings_and_project_are_named(network: Network, fixture: Path) -> None:
-    machine = network.deployed.state_machine
-    await put_behind_proxy(network.anvil, network.deployed, "0.5.0")
+    machine = network.deployed_address.state_machine
+    await put_behind_proxy(network.anvil, network.deployed_address, "0.5.0")
     schedules = await released_schedules.deployed_beside(network.anvil, machine, fixture)
     judge, guard, feed = [
         await network.released(name) for name in ("EquivocationJudge", "FixedCall", "StreamFeed")
@@ -157,7 +159,7 @@ async def test_consumers_are_named_until_a_new_version_replaces_them(network: Ne
 
 
 async def test_a_destination_chain_is_checked_or_reported_as_unknown(network: Network) -> None:
-    world, deployed = network.world, network.deployed
+    world, deployed = network.world, network.deployed_address
     reports = await deploy(
         evm(world), world.admin, "Reports", str(deployed.state_machine), str(deployed.deliveries)
     )
@@ -165,7 +167,7 @@ async def test_a_destination_chain_is_checked_or_reported_as_unknown(network: Ne
     async with Anvil.start(chain_id=DESTINATION) as destination:
         remote = await network.released("RemoteDeliveries", destination)
         feed = await network.released("PriceFeed", destination)
-        workflow = await world.registered(TWO_PHASES)
+        workflow = await world.register_workflow(TWO_PHASES)
         data = load_contract("Reports").call("setConsumer", workflow, 0, DESTINATION, str(feed), 500_000, 0)
         await world.send(CallContract(reports, data))
         chains = [{"chain_id": DESTINATION, "rpc_url": destination.rpc_url, "deliveries": str(remote)}]

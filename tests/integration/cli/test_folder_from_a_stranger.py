@@ -18,7 +18,7 @@ from shell_completion import completed
 
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.cli.app import main
-from hourglass.cli.common.output import harmless
+from hourglass.cli.common.output import sanitize_for_terminal
 from hourglass.replay.recording_file import decode_recording, encode_recording
 
 RECORDING = Path(__file__).parents[2] / "recordings" / "smallest.recording"
@@ -94,7 +94,7 @@ def told(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> 
         assert "Traceback" not in shown
         assert "This is a bug" not in shown, shown
         assert SECRET not in shown
-        assert shown == harmless(shown), command
+        assert shown == sanitize_for_terminal(shown), command
         return " ".join(shown.split())
 
     return run_here

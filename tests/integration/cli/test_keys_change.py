@@ -15,7 +15,7 @@ from transported_tables import SET, WHICH, Member, Transported, keys, operator
 from hourglass.bls.signatures import SecretKey
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format
-from hourglass.cli.keys.changing import change_key
+from hourglass.cli.keys.changing import rotate_key
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 
@@ -34,7 +34,7 @@ class Operating:
         """What the command answers."""
         async with AsyncExitStack() as stack:
             context = Context(stack, self.folder / "network.yaml")
-            await change_key(context, NEW, "1", who, yes, Format.json)
+            await rotate_key(context, NEW, "1", who, yes, Format.json)
         return json.loads(self.said.readouterr().out)
 
 
@@ -44,7 +44,7 @@ async def operating(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Async
         tables = await Transported.deploy(anvil)
         me, (mine, other) = anvil.accounts[1], keys(2).values()
         await tables.set_members([Member(me.address, (60,), mine), Member(operator(1), (40,), other)])
-        script = await DeploymentScript.by(anvil, anvil.accounts[0])
+        script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
         script.call("LocalCore", tables.core, SETUP_GAS, "setCurve", WHICH, 2)
         await script.run()
         await tables.transport()

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment
@@ -45,7 +45,7 @@ async def ask(network: Path, *arguments: str) -> Any:
 
 async def limits_of(anvil: Anvil, deliveries: str) -> RemoteLimits | None:
     config = WatchedChainConfig(chain_id=anvil.chain_id, rpc_url=anvil.rpc_url, deliveries=deliveries)
-    async with open_remote(config.settings()) as remote:
+    async with open_remote_deliveries(config.settings()) as remote:
         return (await remote.terms()).limits
 
 

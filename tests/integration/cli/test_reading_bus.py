@@ -17,7 +17,7 @@ WITHOUT = "Without it, nobody knows."
 @pytest.fixture(autouse=True)
 def logs_as_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
     """A process sets its logs up once, and this one is the tests'."""
-    monkeypatch.setattr("hourglass.cli.executions.open_records.log_only", lambda _least: None)
+    monkeypatch.setattr("hourglass.cli.executions.open_records.set_up_lazy_logs", lambda _least: None)
 
 
 def network(bus: str | None) -> NetworkConfig:

@@ -115,7 +115,7 @@ async def test_hardware_wallets_approve_typed_data(
     shared_chain: SharedChain, tmp_path: Path, release: str | None
 ) -> None:
     async with opened(shared_chain, tmp_path, release) as network:
-        execution = await network.world.started(gate(*KEYS))
+        execution = await network.world.register_and_execute(gate(*KEYS))
         first, second = [await network.wallet_signature(execution, secret) for secret in SECRETS]
         approved = await network.run("approve", execution, "--signature", first)
         assert approved["signer"] == str(KEYS[0])
@@ -128,7 +128,7 @@ async def test_contract_accounts_approve_despite_one_that_burns_its_gas(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with opened(shared_chain, tmp_path) as network:
-        execution = await network.world.started(gate(TEAM, BOARD, BURNER, KEYS[0], required=3))
+        execution = await network.world.register_and_execute(gate(TEAM, BOARD, BURNER, KEYS[0], required=3))
         for account in (TEAM, BOARD, BURNER):
             with pytest.raises(ConfigError, match=f"Contract {account} did not accept"):
                 await network.run("approve", execution, "--signer", str(account))
@@ -169,7 +169,7 @@ async def test_released_contracts_are_reported_as_keys_only(
         definition = gate(BOARD, KEYS[0], required=1)
         (finding,) = await check_approvers(evm(network.world), definition)
         assert (finding.severity, "keys only" in finding.text) == (Severity.WARNING, True)
-        execution = await network.world.started(definition)
+        execution = await network.world.register_and_execute(definition)
         with pytest.raises(ConfigError, match="keys only"):
             await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
         unusable = "0x" + contract_approval(BOARD, bytes.fromhex(ACCEPTED)).hex()
@@ -184,7 +184,7 @@ async def test_a_contract_that_rejects_only_in_transactions_does_not_veto_the_ot
             "anvil_setCode", str(veto), "0x32157f" + ACCEPTED + "02" + RETURN_WORD
         )
         await network.anvil.mine()
-        execution = await network.world.started(gate(veto, BOARD, required=1))
+        execution = await network.world.register_and_execute(gate(veto, BOARD, required=1))
         honest = await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
         await network.trigger(execution, honest["approval"], "0x" + contract_approval(veto).hex())
 
@@ -204,7 +204,7 @@ async def test_an_approval_that_forbids_the_trigger_is_never_left_out(shared_cha
         gated = phase(
             "release", kind=PhaseType.CONDITIONAL, condition=condition, trigger_mode=TriggerMode.SOURCE
         )
-        execution = await network.world.started(WorkflowDefinition("gate", (gated,)))
+        execution = await network.world.register_and_execute(WorkflowDefinition("gate", (gated,)))
         veto = await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
         approval = await network.wallet_signature(execution, SECRETS[0])
         with pytest.raises(RevertedError, match="TriggerNotMet"):

@@ -13,18 +13,18 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
-from hourglass.chain.transactions.storage_costs import USUAL
+from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.workflow.network_checks import PlannedRegistration, RegistrationReview
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
-    FOREIGN,
     FOREIGN_AVS,
-    HOME,
+    FOREIGN_SET_ID,
+    MAIN_SET_ID,
     NO_SET,
     OTHER_SET,
-    STRANGER,
+    THIRD_PARTY,
     TWO_PHASES,
     WEIGHTS,
     ChainUnderTest,
@@ -64,14 +64,14 @@ def withouts(world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch, method: str
 
 
 async def test_a_set_s_newest_table_is_read_with_its_rows(world: ChainUnderTest) -> None:
-    state = await operator_set_state(evm(world), HOME)
+    state = await operator_set_state(evm(world), MAIN_SET_ID)
     assert state.total_weights == (sum(WEIGHTS),)
     assert state.table is not None
     assert [one.weights for one in state.table.operators] == [(weight,) for weight in WEIGHTS]
     assert state.table.reference_timestamp == state.reference_timestamp
     assert state.fresh_until is None
-    await world.republish(HOME, [(1,)] * len(WEIGHTS), 300)
-    later = await operator_set_state(evm(world), HOME)
+    await world.republish(MAIN_SET_ID, [(1,)] * len(WEIGHTS), 300)
+    later = await operator_set_state(evm(world), MAIN_SET_ID)
     assert later.total_weights == (5,)
     assert later.reference_timestamp is not None
     assert later.fresh_until == later.reference_timestamp + 300
@@ -90,7 +90,7 @@ async def test_a_verifier_that_keeps_only_the_root_is_asked_for_the_rest(
 
     chain = evm(world)
     monkeypatch.setattr(chain, "operator_table", only_the_root)
-    state = await operator_set_state(chain, HOME)
+    state = await operator_set_state(chain, MAIN_SET_ID)
     assert (state.table, state.total_weights) == (None, (sum(WEIGHTS),))
 
 
@@ -99,7 +99,7 @@ async def test_each_phase_s_set_is_its_avs_s(world: ChainUnderTest) -> None:
         "w", (phase("home"), phase("other", operator_set=OTHER_SET), phase("foreign", avs=FOREIGN_AVS))
     )
     answers = await asked(world, definition)
-    assert answers.operator_sets == (HOME, OperatorSetId(world.avs, OTHER_SET), FOREIGN)
+    assert answers.operator_sets == (MAIN_SET_ID, OperatorSetId(world.avs, OTHER_SET), FOREIGN_SET_ID)
     assert errors(answers) == []
 
 
@@ -108,7 +108,7 @@ async def test_each_phase_s_set_is_its_avs_s(world: ChainUnderTest) -> None:
 
 async def test_whoever_has_the_role_may_register_and_whoever_has_not_is_told(world: ChainUnderTest) -> None:
     assert errors(await asked(world)) == []
-    refused = await asked(world, creator=STRANGER.address)
+    refused = await asked(world, creator=THIRD_PARTY.address)
     assert errors(refused) == [(None, "AccessControlUnauthorizedAccount")], "once, and not as a refusal again"
     assert refused.costs.register_gas is None
 
@@ -138,7 +138,7 @@ async def test_the_end_of_bn254_keys_is_told_before_it_comes_and_afterwards(worl
 
 
 async def test_what_can_be_registered_and_not_started_is_told_apart(world: ChainUnderTest) -> None:
-    await world.republish(HOME, [(1,)] * len(WEIGHTS), 700)
+    await world.republish(MAIN_SET_ID, [(1,)] * len(WEIGHTS), 700)
     await world.advance(200)
     answers = await asked(world)
     assert errors(answers) == [(0, "TableStale")]
@@ -147,7 +147,7 @@ async def test_what_can_be_registered_and_not_started_is_told_apart(world: Chain
 
 
 async def test_a_refusal_that_no_rule_here_foresaw_is_the_contract_s_own(world: ChainUnderTest) -> None:
-    answers = await asked(world, triggers=tuple(STRANGER.address for _ in range(33)))
+    answers = await asked(world, triggers=tuple(THIRD_PARTY.address for _ in range(33)))
     assert errors(answers) == [(None, "TooManyTriggers")]
 
 
@@ -159,7 +159,10 @@ async def test_gas_is_what_it_would_be(world: ChainUnderTest) -> None:
     assert answers.costs.register_gas is not None
     assert answers.costs.execute_gas is not None
     assert 100_000 < answers.costs.execute_gas < answers.costs.register_gas < GAS_CAP
-    assert answers.submission_gas == (submission_gas(USUAL, 1, False), submission_gas(USUAL, 0, False))
+    assert answers.submission_gas == (
+        submission_gas(STANDARD_PRICES, 1, False),
+        submission_gas(STANDARD_PRICES, 0, False),
+    )
     assert answers.costs.prices is None
 
 
@@ -170,7 +173,9 @@ async def test_naming_consumers_and_storing_hashes_is_counted_apart(
         shared_chain.as_deployed() as (anvil, deployed),
         chain_with_contracts(anvil, deployed) as world,
     ):
-        phases = [replace(phase(name), consumer=Consumer(STRANGER.address), hash_only=True) for name in "ab"]
+        phases = [
+            replace(phase(name), consumer=Consumer(THIRD_PARTY.address), hash_only=True) for name in "ab"
+        ]
         definition = WorkflowDefinition("w", tuple(phases))
         plain = (await asked(world, definition.with_hash_only(frozenset()))).costs
         assert (plain.consumers_gas, plain.hashes_gas) == (0, 0)
@@ -208,10 +213,10 @@ async def test_an_endpoint_that_can_t_rehearse_is_asked_for_what_it_can(
     answers = await asked(world)
     assert errors(answers) == []
     assert answers.costs.register_gas == pytest.approx(rehearsed.costs.register_gas, rel=0.05)
-    assert answers.costs.execute_gas == execution_gas(USUAL, 1)
+    assert answers.costs.execute_gas == execution_gas(STANDARD_PRICES, 1)
     two_roots = await asked(world, WorkflowDefinition("w", (phase("one"), phase("two"))))
-    assert two_roots.costs.execute_gas == execution_gas(USUAL, 2)
-    refused = await asked(world, triggers=tuple(STRANGER.address for _ in range(33)))
+    assert two_roots.costs.execute_gas == execution_gas(STANDARD_PRICES, 2)
+    refused = await asked(world, triggers=tuple(THIRD_PARTY.address for _ in range(33)))
     assert errors(refused) == [(None, "TooManyTriggers")]
 
 
@@ -228,7 +233,10 @@ async def test_a_vault_s_prices_are_told_and_paid_in_the_rehearsal(world: ChainU
         2 * PRICES.phase_fee,
     )
     assert answers.costs.execute_gas is not None
-    assert answers.submission_gas == (submission_gas(USUAL, 1, True), submission_gas(USUAL, 0, True))
+    assert answers.submission_gas == (
+        submission_gas(STANDARD_PRICES, 1, True),
+        submission_gas(STANDARD_PRICES, 0, True),
+    )
 
 
 async def test_a_price_that_nobody_can_tell_is_an_error(world: ChainUnderTest) -> None:

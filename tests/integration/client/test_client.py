@@ -18,7 +18,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     SET,
-    STRANGER,
+    THIRD_PARTY,
     ChainUnderTest,
     chain_with_contracts,
     registrations,
@@ -52,7 +52,7 @@ async def test_a_program_registers_starts_and_reads_by_url(world: ChainUnderTest
 async def test_it_works_through_an_ipc_socket(tmp_path: Path) -> None:
     socket = tmp_path / "anvil.ipc"
     async with Anvil.start(ipc=socket) as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address])
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         async with chain_with_contracts(anvil, deployed) as world, client_of(world, str(socket)) as client:
             await works(client, world)
 

@@ -10,7 +10,7 @@ from client_programs import agree, certify, client_of, oracle
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import STRANGER, chain_with_contracts, registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, chain_with_contracts, registrations
 from hourglass.testing.deployment import deploy_local
 
 
@@ -18,7 +18,7 @@ from hourglass.testing.deployment import deploy_local
 async def test_a_client_outlasts_an_endpoint_that_is_down(tmp_path: Path, kind: str) -> None:
     state, socket = tmp_path / "state.json", tmp_path / "anvil.ipc"
     async with Anvil.start(ipc=socket) as anvil:
-        deployed = await deploy_local(anvil, registrations(), [STRANGER.address])
+        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
         rpc = str(socket) if kind == "ipc" else anvil.rpc_url.replace("http", kind)
         async with (
             chain_with_contracts(anvil, deployed) as world,

@@ -13,7 +13,7 @@ from aiohttp import ClientSession, web
 from web_server import listening
 
 from aggregator.attempt.events import Decision
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.stream_routes import stream_routes
 from aggregator.streams import Streams
 from hourglass.bls.signatures import sign
@@ -23,7 +23,7 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.client.connection import Connection
-from hourglass.client.streaming import StreamChecks, proofs
+from hourglass.client.streaming import StreamVerifier, verified_proofs
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -94,12 +94,12 @@ async def number_of(_: ExecutionId) -> int:
     return NUMBER
 
 
-def decided(proof: StreamProof) -> tuple[AttemptTerms, Decision]:
+def decided(proof: StreamProof) -> tuple[AttemptContext, Decision]:
     """The same value as an aggregator's session has it."""
     from hourglass.certificate.certificates import Certificate
 
     slot = samples.OBSERVATION_SLOT._replace(execution_id=EXECUTION, phase_index=PHASE)
-    terms = AttemptTerms(
+    terms = AttemptContext(
         ANYBODY,
         slot,
         samples.STARTED,
@@ -146,7 +146,7 @@ async def followed(
     connection = Connection(OneExecution(), None, 0.1, sources=Sources(urls))  # type: ignore[arg-type]
     workflow = WORKFLOW if phase is None else replace(WORKFLOW, definition=WorkflowDefinition("t", (phase,)))
     seen = []
-    async with aclosing(proofs(connection, workflow, PHASE, payload)) as proven:
+    async with aclosing(verified_proofs(connection, workflow, PHASE, payload)) as proven:
         async for one in proven:
             seen.append(one)
             if len(seen) == count:
@@ -177,8 +177,8 @@ async def test_an_aggregator_that_lies_is_passed_over(said: bytes) -> None:
         assert await followed(lies, tells) == [proof_at(1)]
 
 
-def checks_of(workflow: RegisteredWorkflow = WORKFLOW) -> StreamChecks:
-    return StreamChecks(OneExecution(), workflow, PHASE, PAYLOAD)  # type: ignore[arg-type]
+def checks_of(workflow: RegisteredWorkflow = WORKFLOW) -> StreamVerifier:
+    return StreamVerifier(OneExecution(), workflow, PHASE, PAYLOAD)  # type: ignore[arg-type]
 
 
 async def test_operators_of_a_past_execution_cannot_sign_a_later_value() -> None:

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
-from hourglass.chain.transactions.storage_costs import USUAL_SLOT
+from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.devtools.bench.gas import measure
-from hourglass.devtools.bench.gas_meter import new_slots
+from hourglass.devtools.bench.gas_meter import count_new_slots
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 
@@ -17,11 +17,11 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
     with resources.as_file(resources.files("hourglass.chain").joinpath("abi")) as folder:
         measured = {row["transaction"]: row for row in await measure(folder)}
     result = measured["submitPhaseResult, a hash"]
-    assert measured["a new storage slot"]["gas"] == USUAL_SLOT
+    assert measured["a new storage slot"]["gas"] == STANDARD_SLOT_GAS
     for missing, named in ((1, "1 operator"), (10, "10 operators")):
         row = measured[f"submitPhaseResult, a hash, {named} missing"]
         assert row["new slots"] == result["new slots"] + 4 * missing
-        assert row["gas"] > result["gas"] + 4 * missing * USUAL_SLOT
+        assert row["gas"] > result["gas"] + 4 * missing * STANDARD_SLOT_GAS
     by_hash = measured["submitPhaseResult, 4,096 bytes by their hash"]
     assert by_hash["new slots"] < 10 < 100 < measured["submitPhaseResult, 4,096 bytes"]["new slots"]
     assert measured["submitPhaseResult, a hash, with fees"]["paid back"] in ("98 %", "99 %", "100 %")
@@ -47,4 +47,4 @@ def test_a_slot_is_new_if_it_was_empty_and_is_not_any_more() -> None:
             "0xc": {"storage": {"0x1": "0x1"}},
         },
     }
-    assert new_slots(trace) == 3
+    assert count_new_slots(trace) == 3

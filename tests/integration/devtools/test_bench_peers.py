@@ -4,15 +4,21 @@ from verifier import NO_CERTIFICATE, Verifier
 
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.codec import load_contract
-from hourglass.devtools.bench.certify import prepare
-from hourglass.devtools.bench.peers import VERIFIER, answer_all, deployed, in_our_way, in_stock_way
+from hourglass.devtools.bench.certify import generate_operators
+from hourglass.devtools.bench.peers import (
+    VERIFIER,
+    attest_new_task,
+    certify_like_upstream,
+    certify_with_session,
+    deploy_contracts,
+)
 
 
 async def test_the_verifier_takes_the_certificate_of_either_way() -> None:
-    members = prepare(default_backend(), 5)
-    async with deployed() as contracts:
-        answered = answer_all(members, contracts)
-        ours, stock = in_our_way(answered), await in_stock_way(answered, contracts)
+    members = generate_operators(default_backend(), 5)
+    async with deploy_contracts() as contracts:
+        answered = attest_new_task(members, contracts)
+        ours, stock = certify_with_session(answered), await certify_like_upstream(answered, contracts)
         verifier = Verifier(
             contracts.anvil, str(contracts.addresses[VERIFIER]), load_contract(VERIFIER), NO_CERTIFICATE
         )

@@ -16,7 +16,7 @@ from webhook_receiver import PATH, TOKEN, Pager, open_pager
 from aggregator.metrics import BALANCE, COMMON, EVIDENCE_AT
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.alerts import watch, webhook
-from hourglass.monitoring.alerts.watch import telling_alerts
+from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.monitoring.metrics import Exposition
@@ -44,8 +44,8 @@ class Node:
         self.looked_at += 1
         if self.defect:
             raise ZeroDivisionError
-        yield BALANCE.one(self.ether)
-        yield EVIDENCE_AT.one(self.evidence_at)
+        yield BALANCE.with_value(self.ether)
+        yield EVIDENCE_AT.with_value(self.evidence_at)
 
     async def until_looked_at(self, times: int = 3) -> None:
         until = self.looked_at + times
@@ -77,7 +77,7 @@ def watched(node: Node, config: AlertsConfig) -> AbstractAsyncContextManager[Non
     home = MachineSettings(ChainId(31_337), NOBODY, NOBODY, NOBODY)
     surroundings = NodeDependencies(MemoryChain(Ledger(home, ())), MemoryBus(MemoryHub(Random(0), Faults())))
     exposition = Exposition(COMMON, config, surroundings, Readiness(lambda: None, ()), node.families)
-    return telling_alerts(config, exposition, {"instance": "0xaa"})
+    return send_alerts(config, exposition, {"instance": "0xaa"})
 
 
 def at_once(url: str, token: Path | None) -> AlertsConfig:
@@ -85,7 +85,7 @@ def at_once(url: str, token: Path | None) -> AlertsConfig:
 
 
 def states(pager: Pager, alert: str) -> list[str]:
-    return [status for status, _ in pager.told(alert)]
+    return [status for status, _ in pager.as_data(alert)]
 
 
 async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: Path) -> None:
@@ -96,7 +96,7 @@ async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: P
         node.ether, node.evidence_at = 1.0, time.time()
         await pager.until(lambda one: states(one, "HourglassBalanceLow") == ["firing", "resolved"])
         await pager.until(lambda one: states(one, "HourglassEvidenceFound") == ["firing"])
-    (_, alert), _ = pager.told("HourglassBalanceLow")
+    (_, alert), _ = pager.as_data("HourglassBalanceLow")
     assert alert["annotations"]["summary"] == "The account of 0xaa has 0.01 ether left."
 
 
@@ -107,13 +107,13 @@ async def test_one_that_is_away_delays_nothing_is_logged_once_and_hears_the_pres
     node.ether, pager.status = 0.01, 503
     with capture_logs() as logs:
         async with watched(node, at_once(pager.url, token)):
-            await pager.until(lambda one: one.refused >= 5)
+            await pager.until(lambda one: one.refusal_counts >= 5)
             await node.until_looked_at()
             node.evidence_at = time.time()
             await node.until_looked_at()
             pager.status = 200
             await pager.until(
-                lambda one: bool(one.told("HourglassBalanceLow") and one.told("HourglassEvidenceFound"))
+                lambda one: bool(one.as_data("HourglassBalanceLow") and one.as_data("HourglassEvidenceFound"))
             )
     warnings = [one for one in logs if one["log_level"] == "warning"]
     assert [one["reason"] for one in warnings] == ["webhook_unreachable"]
@@ -153,7 +153,7 @@ async def test_what_it_answers_has_its_reason(pager: Pager, token: Path, status:
 async def test_one_that_never_answers_is_waited_for_a_while_and_ends_with_the_node(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(webhook, "ANSWER_S", 0.05)
+    monkeypatch.setattr(webhook, "REQUEST_TIMEOUT_S", 0.05)
     asked = asyncio.Event()
 
     async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -167,7 +167,7 @@ async def test_one_that_never_answers_is_waited_for_a_while_and_ends_with_the_no
             await Webhook.from_config(at_once(url, None)).post({})
         assert raised.value.reason is Reason.WEBHOOK_UNREACHABLE
 
-        monkeypatch.setattr(webhook, "ANSWER_S", 3_600)
+        monkeypatch.setattr(webhook, "REQUEST_TIMEOUT_S", 3_600)
         asked.clear()
         node = Node()
         node.ether = 0.01

@@ -55,10 +55,10 @@ async def test_files_of_the_folder_that_it_is_started_in_take_no_module_s_place(
     (tmp_path / "messages.py").write_text("WHOSE = 'the author'")
     (tmp_path / "queue.py").write_text("WHOSE = 'the author'")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(forked_nodes, "_TEMPLATES", [])
+    monkeypatch.setattr(forked_nodes, "_FORK_SERVERS", [])
     node = NodeProcess(
         "version", ("performer", "serve", WORKFLOW, "--listen", "127.0.0.1:0"), tmp_path / "log"
     )
     await node.start()
     await node.stop()
-    forked_nodes._template().end()
+    forked_nodes._ensure_fork_server().stop()

@@ -59,7 +59,7 @@ class Contract:
                 name, _ = self.codec.error(refusal.data)
                 assert name, f"no error of the contract's: {refusal.data.hex()}"
                 return name
-        values = self.codec.answer(function, bytes.fromhex(answer[2:]))
+        values = self.codec.decode_result(function, bytes.fromhex(answer[2:]))
         return bool(values[0]) if values else True
 
 

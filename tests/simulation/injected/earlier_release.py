@@ -12,11 +12,11 @@ from messages.types import PhaseRequest
 
 def make_earlier(patch: pytest.MonkeyPatch, operators: Collection[Address]) -> None:
     """Let these operators' agents pass over the certificates that a request comes with."""
-    answer = Duty.answer
+    answer = Duty.handle
 
     async def as_before(duty: Duty, message: AggregatorMessage) -> None:
-        if duty.me.operator in operators and isinstance(message, PhaseRequest):
+        if duty.identity.operator in operators and isinstance(message, PhaseRequest):
             message = replace(message, certified=None)
         await answer(duty, message)
 
-    patch.setattr(Duty, "answer", as_before)
+    patch.setattr(Duty, "handle", as_before)

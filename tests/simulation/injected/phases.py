@@ -220,7 +220,7 @@ class Story:
     """One fault."""
 
     what: str
-    tell: Callable[[Stage], Awaitable[Explanation]]
+    log_event: Callable[[Stage], Awaitable[Explanation]]
     cause: Reason
 
 

@@ -9,10 +9,10 @@ import pytest
 import samples
 from eth_hash.auto import keccak
 
-from agent.checks import Evidence, Identity, Objection
-from agent.condition import Met, judge
-from agent.event_search import Searched
-from agent.handlers import CodeRun, Handlers
+from agent.checks import ChainSnapshot, Identity, Rejection
+from agent.condition import ConditionMet, evaluate_condition
+from agent.event_search import SearchCache
+from agent.handlers import Handlers, Invocation
 from hourglass.chain.port import ChainLog
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -55,7 +55,7 @@ async def looks(
     ledger: Ledger,
     lag: int = 0,
     confirmations: int = 0,
-    searched: Searched | None = None,
+    searched: SearchCache | None = None,
 ) -> Any:
     """What an operator awaits by its endpoint's newest block: the event's value, None without one, or "no" if the
     condition does not hold."""
@@ -65,16 +65,16 @@ async def looks(
         PhaseType.CONDITIONAL, started_block=BlockNumber(1), block=head.number, as_of=head.timestamp
     )
     phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode(condition))
-    judged = await judge(
-        CodeRun(samples.request(), Evidence(view, samples.TABLE, phase), ME.operator),
+    judged = await evaluate_condition(
+        Invocation(samples.request(), ChainSnapshot(view, samples.TABLE, phase), ME.operator),
         cast("Any", chain),
         Handlers(cast("Any", NoWatch()), 10.0),
         replace(ME, confirmations=confirmations),
-        searched or Searched(),
+        searched or SearchCache(),
     )
-    if isinstance(judged, Objection):
+    if isinstance(judged, Rejection):
         return "no"
-    assert isinstance(judged, Met)
+    assert isinstance(judged, ConditionMet)
     return None if judged.awaited is None else int.from_bytes(judged.awaited.data, "big")
 
 
@@ -106,7 +106,7 @@ async def test_whoever_looks_when_names_the_same_event(
         lambda: ledger.log(TOKEN, [MOVED_TOPIC], (8).to_bytes(32, "big")),
         *[lambda: None] * 3,
     ]
-    searched = Searched()
+    searched = SearchCache()
     for step in steps:
         ledger.advance(BLOCK_S - 2)
         step()
@@ -117,7 +117,7 @@ async def test_whoever_looks_when_names_the_same_event(
 
 
 async def test_a_condition_outlives_the_state_that_it_was_made_of() -> None:
-    searched, which = Searched(), (samples.OBSERVATION_SLOT, BlockNumber(1))
+    searched, which = SearchCache(), (samples.OBSERVATION_SLOT, BlockNumber(1))
 
     async def gives(condition: Condition) -> Condition:
         return condition
@@ -127,12 +127,14 @@ async def test_a_condition_outlives_the_state_that_it_was_made_of() -> None:
 
     gone = partial(fails, Reason.STATE_UNAVAILABLE)
     with pytest.raises(HandlerError):
-        await searched.given(*which, gone)
-    assert await searched.given(*which, partial(gives, MOVED)) == MOVED
-    assert await searched.given(*which, gone) == MOVED
-    assert await searched.given(*which, partial(gives, OPENED)) == OPENED, "its author has changed it"
+        await searched.load_condition(*which, gone)
+    assert await searched.load_condition(*which, partial(gives, MOVED)) == MOVED
+    assert await searched.load_condition(*which, gone) == MOVED
+    assert await searched.load_condition(*which, partial(gives, OPENED)) == OPENED, (
+        "its author has changed it"
+    )
     with pytest.raises(HandlerError):
-        await searched.given(*which, partial(fails, Reason.HANDLER_FAILED))
+        await searched.load_condition(*which, partial(fails, Reason.HANDLER_FAILED))
 
 
 async def test_events_of_one_block_have_the_order_of_the_block() -> None:

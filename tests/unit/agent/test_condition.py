@@ -11,11 +11,11 @@ import pytest
 import samples
 from eth_hash.auto import keccak
 
-from agent.checks import Evidence, Identity, Objection
-from agent.condition import Met, judge
-from agent.event_search import Searched
-from agent.handlers import CodeRun, Handlers
-from agent.performers.port import Work
+from agent.checks import ChainSnapshot, Identity, Rejection
+from agent.condition import ConditionMet, evaluate_condition
+from agent.event_search import SearchCache
+from agent.handlers import Handlers, Invocation
+from agent.performers.port import PerformerCall
 from agent.remote_deliveries import WatchedChains
 from hourglass import contract_approval
 from hourglass.certificate.digests import approval_digest
@@ -64,7 +64,7 @@ class Watching:
 
     seen: list[bytes] | None
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         return self.seen
 
 
@@ -98,7 +98,7 @@ async def verdict(
     result: bytes | None = None,
     seen: list[bytes] | None = None,
     logs: Logs | None = None,
-    searched: Searched | None = None,
+    searched: SearchCache | None = None,
     confirmations: int = 0,
     deliveries: Address | None = DELIVERIES,
     **view: Any,
@@ -113,19 +113,21 @@ async def objection(
     result: bytes | None = None,
     seen: list[bytes] | None = None,
     logs: Logs | None = None,
-    searched: Searched | None = None,
+    searched: SearchCache | None = None,
     confirmations: int = 0,
     deliveries: Address | None = DELIVERIES,
     **view: Any,
-) -> Objection | None:
+) -> Rejection | None:
     phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode(condition), dependencies=(FIRST,))
-    evidence = Evidence(samples.view(PhaseType.CONDITIONAL, **view), samples.TABLE, phase)
+    evidence = ChainSnapshot(samples.view(PhaseType.CONDITIONAL, **view), samples.TABLE, phase)
     request: PhaseRequest = samples.request(dependency_results=((FIRST, result),))
     handlers = Handlers(cast("Any", Watching(seen)), 10.0)
     chain = cast("Chain", logs or Logs())
     me = replace(ME, confirmations=confirmations, deliveries=deliveries)
-    judged = await judge(CodeRun(request, evidence, me.operator), chain, handlers, me, searched or Searched())
-    return None if isinstance(judged, Met) else judged
+    judged = await evaluate_condition(
+        Invocation(request, evidence, me.operator), chain, handlers, me, searched or SearchCache()
+    )
+    return None if isinstance(judged, ConditionMet) else judged
 
 
 async def test_what_was_compared_is_told() -> None:
@@ -221,7 +223,7 @@ async def test_an_event_that_a_reorg_may_take_back_opens_no_gate_where_confirmat
 async def test_an_event_that_takes_weeks_is_not_looked_for_from_the_first_block_on_each_time(
     block_s: float, depth: int
 ) -> None:
-    condition, searched, logs = chain_event(EMITTER, "Moved(uint256)"), Searched(), Logs()
+    condition, searched, logs = chain_event(EMITTER, "Moved(uint256)"), SearchCache(), Logs()
 
     async def look(block: int, started: int = 1_000) -> list[tuple[int, int]]:
         logs.asked.clear()
@@ -254,7 +256,7 @@ async def test_a_delivery_is_looked_for_since_its_phase_began(number: int) -> No
 
 
 async def test_a_delivery_that_takes_weeks_is_looked_for_in_new_blocks_alone() -> None:
-    logs, searched = Logs((), {FIRST: replace(GIVEN, started_block=BlockNumber(1_000))}), Searched()
+    logs, searched = Logs((), {FIRST: replace(GIVEN, started_block=BlockNumber(1_000))}), SearchCache()
     for block, first in ((6_000, 1_000), (6_001, 5_936)):
         logs.asked.clear()
         view: dict[str, Any] = {"started_block": BlockNumber(1_100), "block": BlockNumber(block)}
@@ -288,12 +290,12 @@ class Elsewhere:
     """The contract on another chain, and of which results it was asked."""
 
     delivered: bool
-    asked: list[Any] = field(default_factory=list)
+    expected_signers: list[Any] = field(default_factory=list)
 
     async def terms(self) -> None: ...
 
     async def is_delivered(self, *asked: Any) -> bool:
-        self.asked.append(asked)
+        self.expected_signers.append(asked)
         return self.delivered
 
 
@@ -302,9 +304,9 @@ async def test_a_delivery_on_another_chain_is_looked_for_there() -> None:
     home = cast("Any", SimpleNamespace(number_of=AsyncMock(return_value=7)))
     for arrived, meant in ((False, Reason.CONDITION_UNMET), (True, None)):
         there = Elsewhere(arrived)
-        searched = Searched(WatchedChains(home, {ChainId(8_453): cast("Any", there)}))
+        searched = SearchCache(WatchedChains(home, {ChainId(8_453): cast("Any", there)}))
         assert await verdict(condition, logs=logs, searched=searched) is meant
-        assert there.asked == [(samples.view().workflow_id, FIRST, 7)]
+        assert there.expected_signers == [(samples.view().workflow_id, FIRST, 7)]
     assert logs.asked == [], "nothing on this chain tells it"
 
     with pytest.raises(ChainError, match="Chain 10 is not listed in the agent's `chains`"):
@@ -314,13 +316,13 @@ async def test_a_delivery_on_another_chain_is_looked_for_there() -> None:
 @pytest.mark.parametrize("junk", [b"", b"\x01", bytes(64)])
 async def test_a_definition_whose_condition_cannot_be_read_is_the_author_s_fault(junk: bytes) -> None:
     phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=junk)
-    evidence = Evidence(samples.view(PhaseType.CONDITIONAL), samples.TABLE, phase)
-    objection = await judge(
-        CodeRun(samples.request(), evidence, ME.operator),
+    evidence = ChainSnapshot(samples.view(PhaseType.CONDITIONAL), samples.TABLE, phase)
+    objection = await evaluate_condition(
+        Invocation(samples.request(), evidence, ME.operator),
         cast("Chain", Logs()),
         Handlers(cast("Any", Watching(None)), 10.0),
         ME,
-        Searched(),
+        SearchCache(),
     )
-    assert isinstance(objection, Objection)
+    assert isinstance(objection, Rejection)
     assert objection.reason is Reason.INVALID_DEFINITION

@@ -9,7 +9,7 @@ from aiodocker.containers import DockerContainer
 from structlog.testing import capture_logs
 
 from agent.performers.avs_process import log_lines
-from agent.performers.container import LONGEST_LINE, _log_output
+from agent.performers.container import MAX_LINE_LENGTH, _log_output
 from hourglass.secrets.known import KNOWN, Secret
 
 
@@ -36,8 +36,8 @@ async def test_lines_are_put_together() -> None:
 
 async def test_a_line_without_end_is_told_in_parts_and_never_kept_whole() -> None:
     told = await lines_of(*["x" * 1_000] * 1_000)
-    assert max(map(len, told)) <= LONGEST_LINE + 1_000
-    assert sum(map(len, told)) >= 1_000_000 - LONGEST_LINE
+    assert max(map(len, told)) <= MAX_LINE_LENGTH + 1_000
+    assert sum(map(len, told)) >= 1_000_000 - MAX_LINE_LENGTH
 
 
 async def test_a_long_line_is_never_split_inside_a_secret() -> None:

@@ -7,15 +7,15 @@ import pytest
 import samples
 from duty_driver import ME, Operator
 
-from agent.checks import Evidence, Objection
-from agent.condition import Met
+from agent.checks import ChainSnapshot, Rejection
+from agent.condition import ConditionMet
 from agent.signer.port import SignedBefore
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
 from hourglass.certificate.digests import inputs_hash, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.certificate.slots import OBSERVED_AHEAD
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK
 from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
@@ -25,7 +25,7 @@ from hourglass.workflow.definition import PhaseOptions, TriggerMode
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex, ReferenceTimestamp, Round
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_encoding import encode as encode_condition
 from hourglass.workflow.triggers import price_above
 from messages.types import Observation, Proposal
@@ -36,15 +36,15 @@ CERTIFIED = (PhaseCertificate(PhaseIndex(1), Round(0), b"before", b"certificate"
 BUILDS_ON = ((PhaseIndex(1), samples.view(status=PhaseStatus.COMPLETED)),)
 AHEAD = samples.request(certified=CERTIFIED)
 LATER = samples.request()
-IN_ROUND_AHEAD = samples.OBSERVATION_SLOT.in_round(FIRST_ROUND_AHEAD)
+IN_ROUND_AHEAD = samples.OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
 SIGNED_AHEAD = UnsignedAttestation(
     IN_ROUND_AHEAD, samples.SET, samples.INPUTS, samples.TIMESTAMP, b"result", BEGAN
 )
 SIGNED_LATER = replace(SIGNED_AHEAD, slot=samples.SLOT, began=samples.STARTED_AT)
 
 
-def foretold(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Evidence:
-    return Evidence(
+def foretold(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> ChainSnapshot:
+    return ChainSnapshot(
         samples.view(phase_type, **changes),
         samples.TABLE,
         samples.phase(phase_type),
@@ -53,18 +53,18 @@ def foretold(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Evi
     )
 
 
-def started(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Evidence:
-    return replace(foretold(phase_type, **changes), execution_start=None, builds_on=(), known_s=1.0)
+def started(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> ChainSnapshot:
+    return replace(foretold(phase_type, **changes), execution_start=None, builds_on=(), open_for_s=1.0)
 
 
 def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_working_again() -> None:
     operator = Operator(foretold())
-    operator.hears(AHEAD)
+    operator.can_receive(AHEAD)
     assert operator.built == BUILDS_ON
-    operator.hears(AHEAD)
+    operator.can_receive(AHEAD)
     operator.outcomes["look"] = started()
-    operator.hears(LATER)
-    assert operator.did("work") == [("work", AHEAD, foretold(), Met())]
+    operator.can_receive(LATER)
+    assert operator.did("work") == [("work", AHEAD, foretold(), ConditionMet())]
     assert operator.did("attest") == [("attest", SIGNED_AHEAD), ("attest", SIGNED_LATER)]
     first, again, last = operator.published
     assert first == again == SIGNED_AHEAD.signed(ME.operator, b"signature")
@@ -74,7 +74,7 @@ def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_wo
 def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
     before = SIGNED_AHEAD.signed(ME.operator, b"signature")
     operator = Operator(started(), recall=SignedBefore(None, (before,)))
-    operator.hears(LATER)
+    operator.can_receive(LATER)
     assert operator.did("work") == []
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
@@ -90,10 +90,10 @@ def test_what_was_signed_ahead_in_vain_is_worked_again_by_what_the_chain_says(
     changed: dict[str, Any],
 ) -> None:
     operator = Operator(foretold())
-    operator.hears(AHEAD)
+    operator.can_receive(AHEAD)
     operator.outcomes["look"], operator.outcomes["work"] = started(**changed), b"other"
     payload = b"other" if "inputs_hash" in changed else samples.PAYLOAD
-    operator.hears(replace(LATER, payload=payload, **changed))
+    operator.can_receive(replace(LATER, payload=payload, **changed))
     assert operator.did("attest")[1:] == [("attest", replace(SIGNED_LATER, result=b"other", **changed))]
 
 
@@ -102,12 +102,12 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
     journaled = (SIGNED_AHEAD.signed(ME.operator, b"signature"),) if history == "in the journal" else ()
     operator = Operator(foretold(), recall=SignedBefore(None, journaled))
     if history == "in memory":
-        operator.hears(AHEAD)
-    table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_ROUND_AHEAD + 1)
+        operator.can_receive(AHEAD)
+    table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_SPECULATIVE_ROUND + 1)
     operator.outcomes["look"], operator.outcomes["work"] = foretold(reference_timestamp=table), b"other"
     operator.published.clear()
     for _ in range(2):
-        operator.hears(replace(AHEAD, reference_timestamp=table, round=second))
+        operator.can_receive(replace(AHEAD, reference_timestamp=table, round=second))
     slot = samples.OBSERVATION_SLOT.in_round(second)
     expected = replace(SIGNED_AHEAD, slot=slot, reference_timestamp=table, result=b"other")
     assert operator.published == [expected.signed(ME.operator, b"signature")] * 2
@@ -115,10 +115,20 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
 
 def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
     operator = Operator(foretold())
-    for round in (0, 1, FIRST_ROUND_AHEAD - 1, *range(FIRST_ROUND_AHEAD + 40, FIRST_ROUND_AHEAD, -1)):
-        operator.hears(replace(AHEAD, round=Round(round)))
-    operator.hears(AHEAD)
-    assert [unsigned.slot.round - FIRST_ROUND_AHEAD for _, unsigned in operator.did("attest")] == [3, 2, 1, 0]
+    for round in (
+        0,
+        1,
+        FIRST_SPECULATIVE_ROUND - 1,
+        *range(FIRST_SPECULATIVE_ROUND + 40, FIRST_SPECULATIVE_ROUND, -1),
+    ):
+        operator.can_receive(replace(AHEAD, round=Round(round)))
+    operator.can_receive(AHEAD)
+    assert [unsigned.slot.round - FIRST_SPECULATIVE_ROUND for _, unsigned in operator.did("attest")] == [
+        3,
+        2,
+        1,
+        0,
+    ]
     assert {unsigned.began for _, unsigned in operator.did("attest")} == {BEGAN}
     assert set(operator.refusals) == {Reason.WRONG_ROUND.code}
     assert len(operator.did("work")) == 1
@@ -126,23 +136,23 @@ def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
 
 def test_round_of_a_request_is_ignored_once_the_phase_has_started() -> None:
     operator = Operator(started())
-    operator.hears(replace(AHEAD, round=Round(FIRST_ROUND_AHEAD + 1)))
+    operator.can_receive(replace(AHEAD, round=Round(FIRST_SPECULATIVE_ROUND + 1)))
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
 def test_what_certificates_do_not_start_is_refused() -> None:
     operator = Operator(foretold(status=PhaseStatus.PENDING))
-    operator.hears(AHEAD)
+    operator.can_receive(AHEAD)
     assert operator.reason is Reason.UNKNOWN_EXECUTION
     assert operator.did("work") == []
 
 
 def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> None:
-    operator = Operator(foretold(), work=Objection(Reason.NOT_AHEAD, "Its code reads `ctx.chain`."))
-    operator.hears(AHEAD)
+    operator = Operator(foretold(), work=Rejection(Reason.NOT_AHEAD, "Its code reads `ctx.chain`."))
+    operator.can_receive(AHEAD)
     assert operator.refusals == [Reason.NOT_AHEAD.code]
     operator.outcomes["look"], operator.outcomes["work"] = started(), b"result"
-    operator.hears(LATER)
+    operator.can_receive(LATER)
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
@@ -157,21 +167,21 @@ def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> Non
 )
 def test_only_what_earlier_results_decide_is_worked_ahead(phase: Any, may: bool) -> None:
     operator = Operator(replace(foretold(phase.phase_type), phase=phase))
-    operator.hears(AHEAD)
+    operator.can_receive(AHEAD)
     assert bool(operator.did("attest")) is may
     assert may or operator.reason is Reason.NOT_AHEAD
 
 
 def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -> None:
     operator = Operator(foretold(PhaseType.COORDINATION), work=b"\x07", reduce=b"\x08")
-    operator.hears(AHEAD)
+    operator.can_receive(AHEAD)
     observed = operator.published[0]
     assert isinstance(observed, Observation)
-    assert observed.slot == samples.OBSERVATION_SLOT.at_tick(OBSERVED_AHEAD)
-    operator.hears(_proposed_ahead(certified=CERTIFIED))
+    assert observed.slot == samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
+    operator.can_receive(_proposed_ahead(certified=CERTIFIED))
     assert operator.did("attest") == [("attest", replace(SIGNED_AHEAD, slot=_own_round(), result=b"\x08"))]
     operator.outcomes["look"] = started(PhaseType.COORDINATION)
-    operator.hears(LATER)
+    operator.can_receive(LATER)
     assert [one.slot for one in operator.published if isinstance(one, Observation)] == [
         observed.slot,
         samples.OBSERVATION_SLOT,
@@ -180,14 +190,14 @@ def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -
 
 def test_a_round_ahead_is_refused_once_the_chain_has_started_the_phase() -> None:
     operator = Operator(started(PhaseType.COORDINATION))
-    operator.hears(_proposed_ahead())
+    operator.can_receive(_proposed_ahead())
     assert operator.reason is Reason.WRONG_ROUND
 
 
 def _own_round() -> Any:
     """The first aggregator's round ahead."""
     addresses = [one.address for one in samples.AGGREGATORS]
-    rounds = [Round(FIRST_ROUND_AHEAD + number) for number in range(len(addresses))]
+    rounds = [Round(FIRST_SPECULATIVE_ROUND + number) for number in range(len(addresses))]
     slot = samples.OBSERVATION_SLOT
     mine = next(
         one for one in rounds if proposer(addresses, slot.execution_id, slot.phase_index, one) == addresses[0]
@@ -196,7 +206,7 @@ def _own_round() -> Any:
 
 
 def _proposed_ahead(**changes: Any) -> Proposal:
-    by, slot = samples.AGGREGATORS[0], samples.OBSERVATION_SLOT.at_tick(OBSERVED_AHEAD)
+    by, slot = samples.AGGREGATORS[0], samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
     observations = tuple(
         sorted(
             (
@@ -225,7 +235,7 @@ def test_having_built_on_a_result_it_signs_no_other_for_the_same_inputs_and_tabl
     def signs(result: bytes, **changes: Any) -> bool:
         operator = Operator(started(PhaseType.COORDINATION, **changes), reduce=result)
         operator.completed = samples.view(status=PhaseStatus.COMPLETED, result_hash=keccak(b"first"))
-        operator.hears(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
+        operator.can_receive(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
         assert operator.did("attest") or operator.reason is Reason.BUILT_ON_ANOTHER
         return bool(operator.did("attest"))
 
@@ -237,7 +247,7 @@ def test_having_built_on_a_result_it_signs_no_other_for_the_same_inputs_and_tabl
 
 def test_with_a_lost_journal_nothing_is_signed_ahead_in_what_had_begun() -> None:
     signer = Signer(MemoryJournal(), samples.operator_keys(0))
-    signer.vouch(ChainTime(BEGAN + 10), 0)
+    signer.check_freshness(ChainTime(BEGAN + 10), 0)
     with pytest.raises(SignerError) as refused:
         signer.attest(SIGNED_AHEAD)
     assert refused.value.reason is Reason.BELOW_WATERMARK
@@ -251,14 +261,14 @@ def test_speculative_result_that_the_duty_missed_is_repeated_in_round_0() -> Non
         try:
             return signer.attest(unsigned)
         except SignerError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
     operator = Operator(started(), work=b"another result", attest=attest)
     signer.attest(SIGNED_AHEAD)
-    operator.hears(LATER)
+    operator.can_receive(LATER)
     assert operator.refusals == [Reason.RESULT_SIGNED.code]
     operator.outcomes["recall"] = signer.recall
-    operator.hears(LATER)
+    operator.can_receive(LATER)
     assert operator.published[-1] == samples.attestation(0, SIGNED_AHEAD.result)
 
 
@@ -276,5 +286,5 @@ def test_committed_operator_dates_round_0_by_the_execution_if_it_may_have_specul
     phase: Any, began: ChainTime
 ) -> None:
     operator = Operator(replace(started(phase.phase_type), phase=phase, speculation_since=BEGAN))
-    operator.hears(LATER)
+    operator.can_receive(LATER)
     assert operator.did("attest") == [("attest", replace(SIGNED_LATER, began=began))]

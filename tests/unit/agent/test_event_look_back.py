@@ -12,7 +12,7 @@ from agent.read_point import ReadBlock, ReadPoint
 from hourglass.chain.loop_time import loop_time
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.chain_reads import ChainReader, ChainReadError, RemoteChainSource, answered
+from hourglass.workflow.chain_reads import ChainReader, ChainReadError, RemoteChainSource, serve_chain_read
 
 HEAD = 50_000_004
 
@@ -33,7 +33,7 @@ def blocks_read(block_s: float, ahead: int = 0, **limit: Any) -> int:
     async def main() -> None:
         await asyncio.sleep((5 + ahead) * block_s)
         point = ReadPoint(cast("Any", chain), ReadBlock(header.number, header.timestamp))
-        source = RemoteChainSource(partial(answered, ChainReads(point, loop_time() + 60)))
+        source = RemoteChainSource(partial(serve_chain_read, ChainReads(point, loop_time() + 60)))
         await ChainReader(header.number, header.timestamp, source).events(bytes(20), "Paid(uint256)", **limit)
 
     run_simulated(main, 0)

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from agent import node as agent_node
-from agent.checks import Evidence, Objection
+from agent.checks import ChainSnapshot, Rejection
 from agent.duty import Duty
 from agent.handlers import Handlers
 from agent.journal.sqlite import Journal
@@ -44,12 +44,12 @@ def whose(round: int) -> Account:
     return next(one for one in samples.AGGREGATORS if one.address == turn)
 
 
-def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: Any) -> Evidence:
+def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: Any) -> ChainSnapshot:
     view = samples.view(
         PhaseType.CONTINUOUS,
         **{"as_of": ChainTime(time), "consensus_threshold": BasisPoints(threshold), **changes},
     )
-    return Evidence(view, samples.TABLE, samples.continuous())
+    return ChainSnapshot(view, samples.TABLE, samples.continuous())
 
 
 # ── One agent ─────────────────────────────────────────────────────────────────────────────────────────
@@ -57,12 +57,12 @@ def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: An
 
 @pytest.mark.parametrize(
     "outcomes",
-    [{"recall": Objection(Reason.JOURNAL_UNAVAILABLE)}, {"found": Objection(Reason.UNKNOWN_EXECUTION)}],
+    [{"recall": Rejection(Reason.JOURNAL_UNAVAILABLE)}, {"found": Rejection(Reason.UNKNOWN_EXECUTION)}],
 )
 def test_nothing_is_kept_of_a_request_that_is_answered(outcomes: dict[str, Any]) -> None:
     """Anybody may ask for what does not exist, at a mebibyte each."""
     operator = Operator(**outcomes)
-    operator.hears(samples.request(payload=bytes(100_000)))
+    operator.can_receive(samples.request(payload=bytes(100_000)))
     assert operator.refusals
     assert len(repr(operator.duty)) < 10_000
 
@@ -81,7 +81,7 @@ async def test_an_agent_verifies_the_signature_of_a_certified_tick(signed_for: i
     tick = replace(samples.certified_tick(4, 4), signature=samples.certified_tick(signed_for, 4).signature)
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
-            assert await made.io.verify((tick,), samples.SCOPE) is valid
+            assert await made.io.verify_tick_signatures((tick,), samples.SCOPE) is valid
 
 
 async def test_a_full_node_evicts_duties_with_certified_ticks_last(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,8 +133,8 @@ async def test_a_tick_that_is_named_long_before_it_is_due_has_no_more_rounds_by_
             chain.time = samples.STARTED_AT
             await reader.read(slot)
             chain.time = Endpoint.time
-            assert (await reader.read(slot)).known_s == 0
-            assert (await reader.read(slot)).known_s > 0
+            assert (await reader.read(slot)).open_for_s == 0
+            assert (await reader.read(slot)).open_for_s > 0
 
 
 async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_anew(
@@ -145,12 +145,12 @@ async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_ane
     async def look(_: Duty, request: PhaseRequest) -> None:
         looks.append(request)
 
-    monkeypatch.setattr(Duty, "look_again", look)
+    monkeypatch.setattr(Duty, "poll_condition", look)
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
             confirmed(made, samples.OBSERVATION_SLOT)
             for _ in range(3):
-                made._look_later(samples.request(), 0)
+                made._schedule(samples.request(), 0)
             await asyncio.sleep(0.01)
     assert looks == [samples.request()]
 
@@ -170,7 +170,7 @@ async def test_ticks_are_begun_unasked_until_the_series_was_ended(
         with node(group) as made:
             series = confirmed(made, samples.OBSERVATION_SLOT)
             series._ticks[Tick(4)] = samples.certified_tick(4, 4, stop=stopped)
-            made._look_later(request, 0)
+            made._schedule(request, 0)
             await asyncio.sleep(0.01)
     assert begun == ([] if stopped else [request])
 
@@ -179,10 +179,10 @@ async def test_a_duty_that_fails_takes_no_other_along(monkeypatch: pytest.Monkey
     async def fail(_: Duty, __: PhaseRequest) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(Duty, "answer", fail)
+    monkeypatch.setattr(Duty, "handle", fail)
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
-            await made._answer(samples.request())
+            await made._dispatch(samples.request())
             assert made.under_way == 1
             await asyncio.sleep(0)
             assert not made.duties
@@ -217,7 +217,7 @@ class Bench:
         if answering.step is not None:
             self.waiting.append((operator, answering))
 
-    def outcome(self, step: tuple[Any, ...], found: Evidence, good: bool, value: bytes) -> object:
+    def outcome(self, step: tuple[Any, ...], found: ChainSnapshot, good: bool, value: bytes) -> object:
         name, *arguments = step
         try:
             match name:
@@ -226,11 +226,11 @@ class Bench:
                 case "verify":
                     return good
                 case "look":
-                    return found if good else Objection(Reason.CHAIN_UNREACHABLE)
+                    return found if good else Rejection(Reason.CHAIN_UNREACHABLE)
                 case _:
-                    return value if good else Objection(Reason.HANDLER_FAILED)
+                    return value if good else Rejection(Reason.HANDLER_FAILED)
         except SignerError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
 
 TICKS = [
@@ -249,10 +249,10 @@ SERIES: list[tuple[tuple[CertifiedTick, ...], int]] = [
     ((TICKS[0], TICKS[0]), 12),
 ]
 EARLY, LATE = evidence(samples.STARTED_AT + 1), evidence()
-AGREEING = Evidence(
+AGREEING = ChainSnapshot(
     samples.view(PhaseType.COORDINATION), samples.TABLE, samples.phase(PhaseType.COORDINATION)
 )
-ALONE = Evidence(samples.view(), samples.TABLE, samples.phase())
+ALONE = ChainSnapshot(samples.view(), samples.TABLE, samples.phase())
 CHAINS = {
     "late": LATE,
     "early": EARLY,
@@ -304,18 +304,18 @@ class AnyOrder(RuleBasedStateMachine):
     def request(self, tick: int, wanted: bool, after: After) -> None:
         operator = self.bench.operator(tick)
         others = () if wanted else samples.OPERATORS[1:]
-        self.hear(operator, samples.request(slot=operator.duty.slot, wanted=others), after)
+        self.on_message(operator, samples.request(slot=operator.duty.slot, wanted=others), after)
 
     @rule(which=st.integers(0, len(TICKS) - 1), after=AFTER)
     def certificate(self, which: int, after: After) -> None:
         one = TICKS[which]
         message = replace(samples.tick_certificate(one.tick, 0), certified=one)
-        self.hear(self.bench.operator(0), message, after)
+        self.on_message(self.bench.operator(0), message, after)
 
     @rule(which=st.integers(0, len(SERIES) - 1), round=st.integers(0, 2), after=AFTER)
     def series(self, which: int, round: int, after: After) -> None:
         message = samples.series_proposal(whose(round), *SERIES[which], round)
-        self.hear(self.bench.operator(0), message, after)
+        self.on_message(self.bench.operator(0), message, after)
 
     @rule(
         tick=st.sampled_from([0, 0, 1, 3]),
@@ -329,7 +329,7 @@ class AnyOrder(RuleBasedStateMachine):
             whose(round), tuple(samples.observation(one, one) for one in who), round
         )
         message = replace(message, slot=operator.duty.slot.in_round(Round(round)))
-        self.hear(operator, message, after)
+        self.on_message(operator, message, after)
 
     @rule(places=st.lists(st.integers(0, 10**6), min_size=1, max_size=12), after=AFTER)
     def perform(self, places: list[int], after: After) -> None:
@@ -337,8 +337,8 @@ class AnyOrder(RuleBasedStateMachine):
         for place in places:
             self.end(place, after)
 
-    def hear(self, operator: Operator, message: Any, after: After) -> None:
-        self.bench.goes_on(operator, operator.hears(message))
+    def on_message(self, operator: Operator, message: Any, after: After) -> None:
+        self.bench.goes_on(operator, operator.can_receive(message))
         for _ in range(after.steps):
             self.end(-1, after)
 
@@ -348,7 +348,7 @@ class AnyOrder(RuleBasedStateMachine):
             operator, answering = waiting.pop(place if place < 0 else place % len(waiting))
             assert answering.step is not None
             outcome = self.bench.outcome(answering.step, CHAINS[after.chain], after.good, after.value)
-            answering.ends(outcome)
+            answering.exit_code_fds(outcome)
             self.bench.goes_on(operator, answering)
 
     @rule(tick=st.sampled_from([0, 1, 2, 3]))

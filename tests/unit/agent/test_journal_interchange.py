@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from task_samples import SLOT as TASK_SLOT
 
-from agent.journal.interchange import JournalPage, decode_journal, encode_journal, merge, page_of
+from agent.journal.interchange import JournalContents, decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from hourglass.certificate.slots import Slot
@@ -45,12 +45,12 @@ def ask(journal: MemoryJournal | Journal, slot: Slot, result: bytes, observing: 
         return None
 
 
-def page(journal: MemoryJournal) -> JournalPage:
+def page(journal: MemoryJournal) -> JournalContents:
     entries = [entry for rounds in journal._attestations.values() for entry in rounds.values()]
-    return page_of(ME, journal, entries, [*journal._observations.values()])
+    return journal_contents(ME, journal, entries, [*journal._observations.values()])
 
 
-def written(one: JournalPage) -> bytes:
+def written(one: JournalContents) -> bytes:
     return b"".join(encode_journal(one))
 
 
@@ -76,13 +76,13 @@ def test_the_file_is_the_same_from_a_real_journal_and_comes_back_whole(tmp_path:
         ask(old, TASK_SLOT, b"task")
         ask(old, samples.SLOT, b"seen", observing=True)
         old.record_time(ChainTime(9), ChainTime(5))
-        file = written(page_of(ME, old, *old.everything()))
+        file = written(journal_contents(ME, old, *old.iter_contents()))
     with Journal.open(tmp_path / "new") as new:
         before = new._generation
         assert merge(decode_journal(file), new) == 4
         assert new._generation == before + 1, "in one commit: a half would look whole"
         assert merge(decode_journal(file), new) == 0, "again changes nothing"
-        assert written(page_of(ME, new, *new.everything())) == file
+        assert written(journal_contents(ME, new, *new.iter_contents())) == file
         assert ask(new, TASK_SLOT, b"another") is None
 
 

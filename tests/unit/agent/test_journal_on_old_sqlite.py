@@ -8,7 +8,7 @@ import pytest
 import samples
 
 from agent.journal import sqlite as journal
-from agent.journal.sqlite import Journal, hint_for, strict_if_known
+from agent.journal.sqlite import Journal, sqlite_version_hint, strict_if_supported
 from agent.signer.signer import Signer
 
 
@@ -22,7 +22,7 @@ def test_a_journal_without_strict_tables_remembers_what_was_signed(
             return Signer(opened, samples.operator_keys(0)).attest(samples.unsigned()).signature
 
     with monkeypatch.context() as patched:
-        patched.setattr(journal, "strict_if_known", partial(strict_if_known, release=(3, 34, 0)))
+        patched.setattr(journal, "strict_if_supported", partial(strict_if_supported, release=(3, 34, 0)))
         first = signed()
     with sqlite3.connect(path) as reader:
         tables = [sql for (sql,) in reader.execute("SELECT sql FROM sqlite_master WHERE type = 'table'")]
@@ -34,5 +34,5 @@ def test_a_journal_without_strict_tables_remembers_what_was_signed(
 
 def test_a_journal_of_a_newer_sqlite_is_not_called_damaged() -> None:
     said = 'malformed database schema (attestations) - near "STRICT": syntax error'
-    assert "journal export" in hint_for(sqlite3.DatabaseError(said))
-    assert not hint_for(sqlite3.DatabaseError("database disk image is malformed"))
+    assert "journal export" in sqlite_version_hint(sqlite3.DatabaseError(said))
+    assert not sqlite_version_hint(sqlite3.DatabaseError("database disk image is malformed"))

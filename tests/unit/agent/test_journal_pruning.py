@@ -10,9 +10,9 @@ import samples
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.journal.interchange import decode_journal, encode_journal, merge, page_of
-from agent.journal.port import KEPT_TICKS
-from agent.journal.pruning import AT_ONCE, DAY_S, KEPT_S
+from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
+from agent.journal.port import RETAINED_TICKS
+from agent.journal.pruning import DAY_S, PRUNE_BATCH_SIZE, RETENTION_S
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from hourglass.certificate.slots import Slot
@@ -69,13 +69,13 @@ def test_what_was_signed_before_its_attempt_began_is_not_signed_again_once_it_be
     for number in range(2):
         sign(journal, number)
     journal.record_time(NOW, ChainTime(0))
-    journal.record_time(ChainTime(NOW + KEPT_S), ChainTime(0))
+    journal.record_time(ChainTime(NOW + RETENTION_S), ChainTime(0))
     assert journal.size() == (1, 1)
-    file = b"".join(encode_journal(page_of(SIGNED.operator, journal, *journal.everything())))
+    file = b"".join(encode_journal(journal_contents(SIGNED.operator, journal, *journal.iter_contents())))
     with Journal.open(tmp_path / "moved") as moved:
         merge(decode_journal(file), moved)
         for one in (journal, moved):
-            began = ChainTime(NOW + 2 * KEPT_S)
+            began = ChainTime(NOW + 2 * RETENTION_S)
             with pytest.raises(SignerError) as refused:
                 Signer(one, samples.operator_keys(0)).attest(
                     samples.unsigned(b"another", slot=slot_of(0), began=began)
@@ -88,15 +88,15 @@ def test_a_day_s_signatures_go_little_by_little(journal: Journal) -> None:
     entries = [journal.record_attestation(Digest(bytes(32)), replace(SIGNED, slot=slot_of(0)))]
     many = [
         replace(entries[0], attestation=replace(SIGNED, slot=slot_of(number)))
-        for number in range(2 * AT_ONCE)
+        for number in range(2 * PRUNE_BATCH_SIZE)
     ]
     journal.record_all(many, (), NOW, ChainTime(0))
     journal.record_time(NOW, ChainTime(0))
     left = []
     for _ in range(3):
-        journal.record_time(ChainTime(NOW + KEPT_S), ChainTime(0))
+        journal.record_time(ChainTime(NOW + RETENTION_S), ChainTime(0))
         left.append(journal.size()[0])
-    assert left == [AT_ONCE, 1, 1]
+    assert left == [PRUNE_BATCH_SIZE, 1, 1]
 
 
 STEP = st.tuples(
@@ -132,11 +132,11 @@ def test_of_a_stream_the_latest_ticks_stay_and_nothing_is_signed_before_them(
     journal: Journal, tmp_path: Path
 ) -> None:
     """Also after a restart, and by whoever takes the journal over."""
-    last = KEPT_TICKS + 50
+    last = RETAINED_TICKS + 50
     for tick in range(1, last + 1):
         sign(journal, tick)
-    assert journal.size() == (KEPT_TICKS, KEPT_TICKS)
-    file = b"".join(encode_journal(page_of(SIGNED.operator, journal, *journal.everything())))
+    assert journal.size() == (RETAINED_TICKS, RETAINED_TICKS)
+    file = b"".join(encode_journal(journal_contents(SIGNED.operator, journal, *journal.iter_contents())))
     with Journal.open(tmp_path / "moved") as moved:
         merge(decode_journal(file), moved)
         for one in (journal, moved):
@@ -154,7 +154,7 @@ def test_of_a_stream_the_latest_ticks_stay_and_nothing_is_signed_before_them(
 
 def test_the_journal_in_memory_forgets_the_same() -> None:
     journal = MemoryJournal()
-    for tick in range(1, KEPT_TICKS + 3):
+    for tick in range(1, RETAINED_TICKS + 3):
         sign(journal, tick)
-    assert [journal.is_past(slot_of(tick)) for tick in (1, 2, 3)] == [True, True, False]
-    assert not journal.may_have(slot_of(1))
+    assert [journal.is_pruned(slot_of(tick)) for tick in (1, 2, 3)] == [True, True, False]
+    assert not journal.may_contain(slot_of(1))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.journal.reader import JournalSeen, look_at_journal
+from agent.journal.reader import JournalState, inspect_journal
 from agent.journal.sqlite import Journal
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
@@ -46,15 +46,15 @@ def write(path: Path, time: int) -> None:
 
 
 def test_where_there_is_none_none_is_made(path: Path) -> None:
-    assert look_at_journal(path) is None
+    assert inspect_journal(path) is None
     assert not path.exists()
 
 
 def test_one_that_is_open_is_in_use(path: Path) -> None:
     with Journal.open(path) as journal:
-        assert look_at_journal(path) == JournalSeen(in_use=True)
+        assert inspect_journal(path) == JournalState(in_use=True)
         journal.record_time(ChainTime(7), ChainTime(0))
-    assert look_at_journal(path) == JournalSeen(commits=2, alive=ChainTime(7))
+    assert inspect_journal(path) == JournalState(commits=2, alive=ChainTime(7))
 
 
 def test_an_older_copy_is_told_as_an_agent_would_refuse_it(path: Path, tmp_path: Path) -> None:
@@ -63,7 +63,7 @@ def test_an_older_copy_is_told_as_an_agent_would_refuse_it(path: Path, tmp_path:
     write(path, 2)
     shutil.copy(tmp_path / "copy", path)
     with pytest.raises(SignerError, match="an older copy") as caught:
-        look_at_journal(path)
+        inspect_journal(path)
     assert caught.value.reason is Reason.JOURNAL_UNAVAILABLE
 
 
@@ -71,7 +71,7 @@ def test_one_that_was_deleted_is_told_as_an_agent_would_refuse_it(path: Path) ->
     write(path, 1)
     path.unlink()
     with pytest.raises(SignerError, match="is missing"):
-        look_at_journal(path)
+        inspect_journal(path)
     with pytest.raises(SignerError), Journal.open(path):
         pass
 
@@ -79,7 +79,7 @@ def test_one_that_was_deleted_is_told_as_an_agent_would_refuse_it(path: Path) ->
 def test_one_without_its_mark_is_none_that_an_agent_would_refuse(path: Path) -> None:
     write(path, 1)
     (path.parent / "journal.sqlite.mark").unlink()
-    assert look_at_journal(path) == JournalSeen(commits=2, alive=None, is_doubtful=True)
+    assert inspect_journal(path) == JournalState(commits=2, alive=None, may_be_outdated=True)
     with Journal.open(path) as journal:
         assert journal.alive is None
 
@@ -87,16 +87,16 @@ def test_one_without_its_mark_is_none_that_an_agent_would_refuse(path: Path) -> 
 def test_what_is_no_journal_is_told(path: Path) -> None:
     path.write_bytes(b"no database at all" * 100)
     with pytest.raises(SignerError, match="not a database"):
-        look_at_journal(path)
+        inspect_journal(path)
 
 
 def test_a_write_that_was_cut_short_is_left_for_the_agent_to_undo(path: Path) -> None:
     write(path, 1)
     subprocess.run([sys.executable, "-c", HALF_A_WRITE, str(path)], check=True)
-    assert look_at_journal(path) == JournalSeen(cut_short=True)
+    assert inspect_journal(path) == JournalState(has_interrupted_write=True)
     with Journal.open(path):
         pass
-    assert look_at_journal(path) == JournalSeen(commits=3, alive=ChainTime(1))
+    assert inspect_journal(path) == JournalState(commits=3, alive=ChainTime(1))
 
 
 def test_an_agent_that_starts_waits_for_whoever_looks_at_it(path: Path) -> None:

@@ -16,7 +16,7 @@ from structlog.testing import capture_logs
 
 from agent.config import AgentConfig
 from agent.handlers import Handlers
-from agent.journal.trusted_time import NOTE_S, stay_alive, vouch
+from agent.journal.trusted_time import HEARTBEAT_INTERVAL_S, check_journal_freshness, run_heartbeat
 from agent.node import AgentNode, run
 from agent.node_io import Connections
 from agent.signer.signer import Signer
@@ -49,7 +49,7 @@ async def test_an_endpoint_that_is_wrong_once_about_the_time_does_not_keep_an_op
     journal = MemoryJournal()
     chain: Any = Heads(now + CENTURY_S, now * 1_000, now)
     with capture_logs() as logs:
-        await vouch(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 60)
+        await check_journal_freshness(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 60)
     assert journal.alive == int(now)
     assert journal.watermark == int(now) + 1
     assert "ahead of this machine's clock" in logs[0]["detail"]
@@ -62,8 +62,8 @@ def test_a_dead_endpoint_is_named_as_that_once_with_what_to_do() -> None:
 
     async def main() -> None:
         with suppress(TimeoutError):
-            async with asyncio.timeout(5 * NOTE_S):
-                async for _ in stay_alive(
+            async with asyncio.timeout(5 * HEARTBEAT_INTERVAL_S):
+                async for _ in run_heartbeat(
                     cast("Chain", Dead()), Signer(MemoryJournal(), samples.operator_keys(0))
                 ):
                     pass
@@ -137,7 +137,7 @@ def test_an_agent_that_takes_its_time_to_finish_was_not_away_when_it_is_started_
 
     ended = run_simulated(lambda: live(MemoryHub(), journal, finish), seed=0)
     assert journal.alive is not None
-    assert ended - journal.alive <= NOTE_S + 1
+    assert ended - journal.alive <= HEARTBEAT_INTERVAL_S + 1
 
 
 async def test_twenty_questions_to_a_slow_key_hold_up_no_other() -> None:
@@ -166,7 +166,7 @@ def test_notes_between_reads_of_the_chain_keep_up_with_its_time_and_never_pass_i
 
     async def main() -> None:
         clock = asyncio.get_running_loop().time
-        async for _ in stay_alive(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 120):
+        async for _ in run_heartbeat(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 120):
             assert journal.alive is not None
             assert 0 <= 1_000 + clock() - journal.alive <= 13
             if clock() > 1_190:
@@ -182,5 +182,7 @@ async def test_the_clock_makes_up_for_an_old_head_that_one_endpoint_chose(clock_
         return SimpleNamespace(timestamp=1_000)
 
     signer = Signer(MemoryJournal(), samples.operator_keys(0))
-    await vouch(SimpleNamespace(head=head, clock=lambda: 1_000 + clock_ahead_s), signer, 60, head_age_s=60)
+    await check_journal_freshness(
+        SimpleNamespace(head=head, clock=lambda: 1_000 + clock_ahead_s), signer, 60, head_age_s=60
+    )
     assert signer.journal.watermark == watermark

@@ -8,7 +8,7 @@ import pytest
 import samples
 
 from agent.journal.port import SlotJournal
-from agent.journal.reader import look_at_journal
+from agent.journal.reader import inspect_journal
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from hourglass.errors import SignerError
@@ -46,7 +46,7 @@ def refused(journal: SlotJournal, began: int, index: int = 0) -> bool:
 
 
 def vouch(journal: SlotJournal, now: int) -> bool:
-    return Signer(journal, samples.operator_keys(0)).vouch(ChainTime(now), TRUSTED_S)
+    return Signer(journal, samples.operator_keys(0)).check_freshness(ChainTime(now), TRUSTED_S)
 
 
 def test_a_new_journal_vouches_from_its_first_start_on(journal: SlotJournal) -> None:
@@ -70,7 +70,7 @@ def test_a_journal_that_may_have_forgotten_ticks_signs_none_that_a_clock_ahead_m
 
 def test_a_restart_within_what_is_trusted_changes_nothing(journal: SlotJournal) -> None:
     vouch(journal, NOW)
-    Signer(journal, samples.operator_keys(0)).stay_alive(ChainTime(NOW + 500))
+    Signer(journal, samples.operator_keys(0)).record_heartbeat(ChainTime(NOW + 500))
     assert not vouch(journal, NOW + 500 + TRUSTED_S)
     assert not refused(journal, NOW + 1)
 
@@ -108,7 +108,7 @@ def test_what_the_journal_knows_is_answered_whenever_it_began(journal: SlotJourn
 def test_time_that_goes_back_lowers_nothing(journal: SlotJournal) -> None:
     vouch(journal, NOW)
     vouch(journal, NOW - 500)
-    Signer(journal, samples.operator_keys(0)).stay_alive(ChainTime(0))
+    Signer(journal, samples.operator_keys(0)).record_heartbeat(ChainTime(0))
     assert journal.watermark == NOW + 1
     assert journal.alive == NOW
 
@@ -134,7 +134,7 @@ def test_a_journal_without_what_undoes_its_last_write_may_have_lost_something(tm
         shutil.copytree(folder, whole)
         shutil.copytree(folder, torn, ignore=shutil.ignore_patterns("*-journal"))
     for left, may_have_lost in ((folder, False), (whole, False), (torn, True)):
-        seen = look_at_journal(left / "journal")
+        seen = inspect_journal(left / "journal")
         assert seen is not None
         assert (seen.alive is None) is may_have_lost
         with Journal.open(left / "journal") as journal:

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from performer_work import word
 
-from agent.performers.reducing import RULES, reduce_as_defined
+from agent.performers.reducing import BUILTIN_REDUCERS, reduce_as_defined
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi
@@ -33,11 +33,11 @@ def reason_of(phase: PhaseDefinition, observations: list[tuple[bytes, StakeWeigh
 
 
 @given(
-    st.sampled_from(sorted(name for name, (_, kind) in RULES.items() if kind is INT)),
+    st.sampled_from(sorted(name for name, (_, kind) in BUILTIN_REDUCERS.items() if kind is INT)),
     st.lists(st.tuples(st.integers(-1_000, 1_000), st.integers(1, 9)), min_size=1, max_size=6),
 )
 def test_rules_of_integers_give_what_python_operators_get(name: str, given_: list[tuple[int, int]]) -> None:
-    rule, _ = RULES[name]
+    rule, _ = BUILTIN_REDUCERS[name]
     expected = rule.reduce([Weighed(value, StakeWeight(weight)) for value, weight in given_])
     observations = seen(*((word(value), weight) for value, weight in given_))
     assert reduce_as_defined(naming(name), observations) == word(expected)

@@ -12,7 +12,7 @@ from performer_work import phase, task, word
 from agent.config import AgentConfig
 from agent.performers import opening
 from agent.performers.opening import RoutingPerformer
-from agent.performers.port import Reduction, Work
+from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
@@ -28,11 +28,11 @@ class Recorder:
     definition_hashes: frozenset[bytes] = frozenset()
     asked: list[str] = field(default_factory=list)
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         self.asked.append("perform")
         return self.name
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         self.asked.append("watch")
         return [self.name]
 
@@ -118,7 +118,7 @@ async def test_two_that_would_answer_tasks_are_refused(tmp_path: Path) -> None:
     (tmp_path / "tasks.py").write_text(TASKS)
     workflows = [f"{tmp_path / 'tasks.py'}:wf"]
     async with PythonPerformer.start(workflows, {}) as python:
-        assert python.answers_tasks
+        assert python.has_task_handler
     config = settings(workflows=workflows, performer={"address": "127.0.0.1:1"})
     with pytest.raises(BaseException) as caught:
         async with opening.open_performer(config, samples.OPERATORS[0]):

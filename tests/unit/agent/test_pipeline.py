@@ -10,7 +10,7 @@ import samples
 import task_samples
 from duty_driver import ME, Operator
 
-from agent.checks import Evidence, Objection, ReportEvidence
+from agent.checks import ChainSnapshot, Rejection, ReportSnapshot
 from agent.verification.pipeline import Verified, verify
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer
@@ -25,7 +25,7 @@ PROPOSER = samples.AGGREGATORS[ADDRESSES.index(FIRST)]
 
 def state(phase_type=PhaseType.IMMEDIATE, **changes):
     phase = samples.continuous() if phase_type is PhaseType.CONTINUOUS else samples.phase(phase_type)
-    return Evidence(samples.view(phase_type, **changes), samples.TABLE, phase)
+    return ChainSnapshot(samples.view(phase_type, **changes), samples.TABLE, phase)
 
 
 REPORT = report_samples.request()
@@ -44,7 +44,7 @@ CASES = {
     "task": (samples.request(slot=task_samples.OBSERVATION_SLOT), state(attempt=0)),
     "report": (
         REPORT,
-        ReportEvidence(samples.TABLE, {REPORT.slot.execution_id: b"report"}, samples.EXECUTION, b"", HEAD),
+        ReportSnapshot(samples.TABLE, {REPORT.slot.execution_id: b"report"}, samples.EXECUTION, b"", HEAD),
     ),
 }
 
@@ -54,7 +54,7 @@ async def test_no_message_is_verified_without_its_cause(kind):
     message, evidence = CASES[kind]
     io = Operator(evidence)
     assert isinstance(await verify(message, IDENTITY, io), Verified)
-    io.cause = Objection(Reason.EVENT_UNSEEN)
+    io.cause = Rejection(Reason.EVENT_UNSEEN)
     assert await verify(message, IDENTITY, io) is io.cause
 
 

@@ -8,7 +8,7 @@ import pytest
 import report_samples
 import samples
 
-from agent.checks import Identity, Objection
+from agent.checks import Identity, Rejection
 from agent.report_reader import ReportReader
 from agent.reports import ReportSigner
 from agent.signer.port import SignedBefore
@@ -61,25 +61,25 @@ class Scene:
     """The result in the phase's event."""
     now: int = samples.STARTED_AT + 1
     final: int = 0
-    before: SignedBefore | Objection = NOTHING
+    before: SignedBefore | Rejection = NOTHING
     asked: list[tuple[Address, bytes]] = field(default_factory=list)
     signed: list[UnsignedAttestation] = field(default_factory=list)
     published: list[Attestation | Refusal] = field(default_factory=list)
-    reported: list[Objection] = field(default_factory=list)
-    cause: Objection | None = None
+    reported: list[Rejection] = field(default_factory=list)
+    cause: Rejection | None = None
     reader: ReportReader | None = None
 
     @property
     def signing(self) -> "Scene":
         return self
 
-    async def look(self, _slot: object, request: ReportRequest) -> object:
+    async def read_snapshot(self, _slot: object, request: ReportRequest) -> object:
         try:
             return await self.reader.read(request)
         except ChainError as error:
-            return Objection(error.reason, error.detail)
+            return Rejection(error.reason, error.detail)
 
-    async def check_cause(self, origin: Origin) -> Objection | None:
+    async def check_cause(self, origin: Origin) -> Rejection | None:
         assert (origin.execution_id, origin.payload) == (samples.EXECUTION, samples.PAYLOAD)
         return self.cause
 
@@ -113,7 +113,7 @@ class Scene:
             raise self.says
         return self.says
 
-    async def recall(self, _: object) -> SignedBefore | Objection:
+    async def recall(self, _: object) -> SignedBefore | Rejection:
         return self.before
 
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation:
@@ -123,22 +123,22 @@ class Scene:
     async def publish(self, answer: Attestation | Refusal) -> None:
         self.published.append(answer)
 
-    def report(self, _: object, objection: Objection) -> None:
+    def log_rejection(self, _: object, objection: Rejection) -> None:
         self.reported.append(objection)
 
-    async def hears(self, *requests: ReportRequest, me: Identity = report_samples.ME) -> None:
+    async def can_receive(self, *requests: ReportRequest, me: Identity = report_samples.ME) -> None:
         """Until all is answered."""
         self.reader = ReportReader(self, me.confirmations)
         signer = ReportSigner(me, self)
         async with asyncio.TaskGroup() as group:
             for one in requests:
-                signer.answer(one, group)
+                signer.handle(one, group)
 
 
 async def test_the_contracts_word_is_signed_as_it_stands() -> None:
     """Without an expiry, for a `RemoteDeliveries` of an earlier release."""
     scene = Scene()
-    await scene.hears(REQUEST)
+    await scene.can_receive(REQUEST)
     assert scene.asked == [(report_samples.REPORTS, QUESTION)]
     (unsigned,) = scene.signed
     assert unsigned.result == scene.says
@@ -159,26 +159,26 @@ async def test_the_contracts_word_is_signed_as_it_stands() -> None:
 )
 async def test_only_a_permitted_expiry_is_signed(now: int, expiry: int, is_signed: bool) -> None:
     scene = Scene(now=now)
-    await scene.hears(replace(REQUEST, slot=report_samples.slot(expiry)))
+    await scene.can_receive(replace(REQUEST, slot=report_samples.slot(expiry)))
     expected = [report_samples.answer() + expiry.to_bytes(32, "big")] if is_signed else []
     assert [unsigned.result for unsigned in scene.signed] == expected
 
 
 def test_the_signatures_for_one_result_are_bounded() -> None:
-    (report,) = load_contract("Reports").answer("reportOf", report_samples.answer())
+    (report,) = load_contract("Reports").decode_result("reportOf", report_samples.answer())
     times = range(samples.STARTED_AT, samples.STARTED_AT + 2 * MAX_RESULT_AGE_S, 600)
     assert len({expiry for now in times for expiry in valid_expiries(report, now)}) == 30 * 48
 
 
 def test_operators_that_lag_15_minutes_sign_the_requested_expiry() -> None:
-    (report,) = load_contract("Reports").answer("reportOf", report_samples.answer())
+    (report,) = load_contract("Reports").decode_result("reportOf", report_samples.answer())
     for now in range(EXPIRY, EXPIRY + PERIOD_S):
         assert next_expiry(report, now) in valid_expiries(report, now - 900)
 
 
 async def test_a_withdrawn_starter_stops_signatures_at_once() -> None:
     scene = Scene(report_samples.answer(confirmations=UNTIL_FINALIZED, is_own_start=False), final=COMPLETED)
-    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=UNTIL_FINALIZED)))
+    await scene.can_receive(replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=UNTIL_FINALIZED)))
     assert not scene.signed
     assert "starter changed" in scene.reported[0].detail
 
@@ -201,7 +201,7 @@ async def test_a_report_waits_until_its_result_is_final(
 ) -> None:
     """The scene's endpoint has no old state, and limits log queries to 10,000 blocks."""
     scene = Scene(report_samples.answer(confirmations=by_creator), final=final)
-    await scene.hears(
+    await scene.can_receive(
         replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=by_creator)),
         me=replace(report_samples.ME, confirmations=by_operator),
     )
@@ -214,17 +214,19 @@ async def test_a_report_waits_until_its_result_is_final(
 @pytest.mark.parametrize("fork", [{"logged": b"other"}, {"says_later": report_samples.answer(b"other")}])
 async def test_a_report_from_a_losing_fork_is_not_signed(fork: dict[str, Any]) -> None:
     scene = Scene(**fork)
-    await scene.hears(REQUEST, me=replace(report_samples.ME, confirmations=5))
+    await scene.can_receive(REQUEST, me=replace(report_samples.ME, confirmations=5))
     assert not scene.signed
     assert [objection.reason for objection in scene.reported] == [Reason.RESULT_NOT_FINAL]
 
 
 async def test_a_report_is_signed_after_an_outage() -> None:
     signer = Signer(MemoryJournal(), operator_keys(new_account(), [samples.SET], ()))
-    signer.stay_alive(samples.STARTED_AT + 100)
-    assert signer.vouch(samples.STARTED_AT + 161, 60), "the watermark is now above the phase's start"
+    signer.record_heartbeat(samples.STARTED_AT + 100)
+    assert signer.check_freshness(samples.STARTED_AT + 161, 60), (
+        "the watermark is now above the phase's start"
+    )
     scene = Scene()
-    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY)))
+    await scene.can_receive(replace(REQUEST, slot=report_samples.slot(EXPIRY)))
     (unsigned,) = scene.signed
     assert signer.attest(unsigned).result == unsigned.result
     assert unsigned.began <= LATEST_TIME, "remote signers accept it"
@@ -233,14 +235,14 @@ async def test_a_report_is_signed_after_an_outage() -> None:
 async def test_what_was_signed_before_is_said_again() -> None:
     earlier = samples.attestation(0, b"report", REQUEST.slot.in_round(samples.SLOT.round))
     scene = Scene(before=SignedBefore(None, (earlier,)))
-    await scene.hears(REQUEST)
+    await scene.can_receive(REQUEST)
     assert scene.published == [earlier]
     assert not scene.asked
 
 
 async def test_who_is_not_asked_or_is_at_it_does_nothing() -> None:
     scene = Scene()
-    await scene.hears(replace(REQUEST, wanted=(samples.OPERATORS[1],)), REQUEST, REQUEST)
+    await scene.can_receive(replace(REQUEST, wanted=(samples.OPERATORS[1],)), REQUEST, REQUEST)
     assert len(scene.signed) == 1
 
 
@@ -257,7 +259,7 @@ async def test_without_the_contracts_word_the_aggregator_is_told_why(
     says: bytes | ChainError, reason: Reason
 ) -> None:
     scene = Scene(says)
-    await scene.hears(REQUEST)
+    await scene.can_receive(REQUEST)
     assert not scene.signed
     assert [one.reason_code for one in scene.published if isinstance(one, Refusal)] == [reason.code]
 
@@ -271,7 +273,7 @@ async def test_without_the_contracts_word_the_aggregator_is_told_why(
 )
 async def test_another_contracts_word_is_not_even_looked_at(changes: dict[str, Any]) -> None:
     scene = Scene()
-    await scene.hears(replace(REQUEST, **changes))
+    await scene.can_receive(replace(REQUEST, **changes))
     assert scene.reported
     assert (scene.asked, scene.published) == ([], [])
 
@@ -288,7 +290,7 @@ async def test_another_contracts_word_is_not_even_looked_at(changes: dict[str, A
 async def test_a_report_is_signed_in_no_slot_but_its_own(changes: dict[str, Any]) -> None:
     """Else whoever asks could have it signed in two, or spoil another's."""
     scene = Scene()
-    await scene.hears(replace(REQUEST, **changes))
+    await scene.can_receive(replace(REQUEST, **changes))
     assert not scene.signed
     (refusal,) = scene.published
     assert isinstance(refusal, Refusal)
@@ -297,33 +299,33 @@ async def test_a_report_is_signed_in_no_slot_but_its_own(changes: dict[str, Any]
 
 async def test_an_operator_whose_settings_name_no_contract_signs_nothing() -> None:
     scene = Scene()
-    await scene.hears(REQUEST, me=replace(report_samples.ME, reports=None))
+    await scene.can_receive(REQUEST, me=replace(report_samples.ME, reports=None))
     assert [one.reason for one in scene.reported] == [Reason.WRONG_CONTRACT]
 
 
 async def test_who_is_not_in_the_table_signs_nothing() -> None:
     scene = Scene()
-    await scene.hears(REQUEST, me=replace(report_samples.ME, operator=Address(b"\x77" * 20)))
+    await scene.can_receive(REQUEST, me=replace(report_samples.ME, operator=Address(b"\x77" * 20)))
     assert [one.reason for one in scene.reported] == [Reason.NOT_A_MEMBER]
 
 
 async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -> None:
     detail = "It could not reach https://user:hunter2@node.example/v2?key=hunter2 for the block."
     scene = Scene(ChainError(Reason.ENDPOINT_REFUSED, detail))
-    await scene.hears(REQUEST)
+    await scene.can_receive(REQUEST)
     (refusal,) = scene.published
     assert refusal.detail == "It could not reach https://…@node.example/v2?… for the block."
     assert [one.detail for one in scene.reported] == [detail]
 
 
 async def test_no_report_is_signed_for_an_execution_whose_cause_is_rejected() -> None:
-    scene = Scene(cause=Objection(Reason.EVENT_UNSEEN))
-    await scene.hears(REQUEST)
+    scene = Scene(cause=Rejection(Reason.EVENT_UNSEEN))
+    await scene.can_receive(REQUEST)
     assert not scene.signed
     assert [objection.reason for objection in scene.reported] == [Reason.EVENT_UNSEEN]
 
 
 async def test_a_forged_request_does_not_hide_the_real_one_for_its_slot() -> None:
     scene = Scene()
-    await scene.hears(replace(REQUEST, result=b"forged"), REQUEST)
+    await scene.can_receive(replace(REQUEST, result=b"forged"), REQUEST)
     assert QUESTION in [asked[1] for asked in scene.asked]

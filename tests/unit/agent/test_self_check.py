@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import samples
 
-from agent.checks import Objection
+from agent.checks import Rejection
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_phases import MissedPhases
 from hourglass.errors import HourglassError
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Op
 from messages.types import Refusal
 
 OTHER_SET = OperatorSetId(samples.SET.avs, samples.SET.number + 1)
-NOBODY = Objection(Reason.NOT_A_MEMBER, "0x… in the set.")
+NOBODY = Rejection(Reason.NOT_A_MEMBER, "0x… in the set.")
 
 
 def execution(number: int) -> ExecutionId:
@@ -38,7 +38,7 @@ def signature(number: int) -> Any:
 
 async def why_not(check: SetMembership | MissedPhases) -> Reason | None:
     try:
-        await check.ask()
+        await check.check_ready()
     except HourglassError as error:
         return error.reason
     return None
@@ -54,7 +54,7 @@ async def test_who_counts_in_no_set_is_not_ready_and_who_counts_in_one_is() -> N
     assert await why_not(SetMembership({samples.SET: NOBODY, OTHER_SET: NOBODY})) is Reason.NOT_A_MEMBER
     partly = SetMembership({samples.SET: None, OTHER_SET: NOBODY})
     assert await why_not(partly) is None
-    assert partly.told() == {str(samples.SET): "counts", str(OTHER_SET): "not_a_member"}
+    assert partly.status() == {str(samples.SET): "counts", str(OTHER_SET): "not_a_member"}
     cause = partly.cause_of("operator_set", str(OTHER_SET))
     assert cause is not None
     assert cause.reason is Reason.NOT_A_MEMBER
@@ -62,14 +62,14 @@ async def test_who_counts_in_no_set_is_not_ready_and_who_counts_in_one_is() -> N
 
 async def test_who_refuses_three_phases_in_a_row_is_not_ready_until_it_signs() -> None:
     missed = MissedPhases(Logged())
-    missed.answered(signature(1))
+    missed.record_response(signature(1))
     for number in (2, 3, 2, 3):
-        missed.answered(refusal(number, Reason.KEY_UNREGISTERED))
+        missed.record_response(refusal(number, Reason.KEY_UNREGISTERED))
     assert await why_not(missed) is None, "two phases that were asked for twice"
-    missed.answered(refusal(4, Reason.HANDLER_FAILED))
+    missed.record_response(refusal(4, Reason.HANDLER_FAILED))
     assert await why_not(missed) is Reason.HANDLER_FAILED
-    missed.answered(signature(5))
-    missed.answered(refusal(2, Reason.KEY_UNREGISTERED))
+    missed.record_response(signature(5))
+    missed.record_response(refusal(2, Reason.KEY_UNREGISTERED))
     assert await why_not(missed) is None
 
 
@@ -79,7 +79,7 @@ async def test_who_refuses_three_phases_in_a_row_is_not_ready_until_it_signs() -
 async def test_what_the_operator_need_not_mend_does_not_count(reason: Reason) -> None:
     missed = MissedPhases(Logged())
     for number in range(9):
-        missed.answered(refusal(number, reason))
+        missed.record_response(refusal(number, reason))
     assert await why_not(missed) is None
 
 
@@ -89,14 +89,14 @@ class Logged:
     chain_id, state_machine = samples.CHAIN_ID, samples.MACHINE
 
     def __init__(self) -> None:
-        self.number, self.happened = 100, list[Any]()
+        self.number, self.scan_events = 100, list[Any]()
 
     async def head(self) -> Any:
         self.number += 1
         return type("Head", (), {"number": self.number})
 
     async def logs_matching(self, emitter: Address, _topics: Any, first: int, _last: int) -> tuple[Any, ...]:
-        happened, self.happened = self.happened, []
+        happened, self.scan_events = self.scan_events, []
         nowhere = BlockNumber(first), bytes(32), 0, TxHash(bytes(32))
         return tuple(raw_log(emitter, LoggedEvent(*nowhere, event)) for event in happened)
 
@@ -113,19 +113,19 @@ def phase(number: int, operator_set: OperatorSetId = samples.SET) -> tuple[Phase
 async def test_phases_that_others_complete_and_that_never_came_are_missed() -> None:
     chain: Any = Logged()
     missed = MissedPhases(chain)
-    await missed.look([samples.SET])
+    await missed.poll([samples.SET])
     for number in range(1, 4):
-        chain.happened += phase(number)
-        missed.heard(samples.OBSERVATION_SLOT._replace(execution_id=execution(number)))
+        chain.scan_events += phase(number)
+        missed.record_message(samples.OBSERVATION_SLOT._replace(execution_id=execution(number)))
     for number in range(4, 7):
-        chain.happened += phase(number, OTHER_SET)
-        chain.happened += phase(number + 10)[:1]
+        chain.scan_events += phase(number, OTHER_SET)
+        chain.scan_events += phase(number + 10)[:1]
     for _ in range(2):
-        await missed.look([samples.SET])
+        await missed.poll([samples.SET])
     assert await why_not(missed) is None, "heard of, of another set, or completed by nobody"
     for number in range(20, 23):
-        chain.happened += phase(number)
-    await missed.look([samples.SET])
+        chain.scan_events += phase(number)
+    await missed.poll([samples.SET])
     assert await why_not(missed) is None, "a request may be on its way"
-    await missed.look([samples.SET])
+    await missed.poll([samples.SET])
     assert await why_not(missed) is Reason.NOT_RECEIVED

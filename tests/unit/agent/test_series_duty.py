@@ -7,7 +7,7 @@ import pytest
 import samples
 from duty_driver import ME, WAITS, Answering, Operator
 
-from agent.checks import Evidence
+from agent.checks import ChainSnapshot
 from agent.next_tick import next_tick
 from hourglass.certificate.digests import SignedObservation, observation_digest, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
@@ -17,7 +17,7 @@ from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, TickValue, decode_series, largest_value
+from hourglass.workflow.series import Series, TickValue, decode_series, max_series_value_bytes
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import Observation, Proposal
 
@@ -48,9 +48,9 @@ def tick_proposal(tick: int, values: dict[int, int], round: int = 0) -> Proposal
     return Proposal(slot.in_round(Round(round)), *rest, by.address, signature)
 
 
-def evidence(after_s: int = OVER_S, **changes: Any) -> Evidence:
+def evidence(after_s: int = OVER_S, **changes: Any) -> ChainSnapshot:
     view = samples.view(PhaseType.CONTINUOUS, as_of=ChainTime(samples.STARTED_AT + after_s), **changes)
-    return Evidence(view, samples.TABLE, samples.continuous())
+    return ChainSnapshot(view, samples.TABLE, samples.continuous())
 
 
 def duty(tick: int = 0, after_s: int = OVER_S, **changes: Any) -> Operator:
@@ -59,19 +59,19 @@ def duty(tick: int = 0, after_s: int = OVER_S, **changes: Any) -> Operator:
 
 def asked(tick: int, after_s: int) -> Operator:
     operator = duty(tick, after_s)
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.can_receive(samples.request(slot=operator.duty.slot))
     return operator
 
 
 def proposed(
     operator: Operator, certified: list[CertifiedTick], ticks: int = 12, round: int = 0
 ) -> Answering:
-    return operator.hears(samples.series_proposal(whose(round), certified, ticks, round))
+    return operator.can_receive(samples.series_proposal(whose(round), certified, ticks, round))
 
 
 def shown(operator: Operator, one: CertifiedTick) -> None:
     """Let it see a tick's certificate."""
-    operator.hears(replace(samples.tick_certificate(one.tick, 0), certified=one))
+    operator.can_receive(replace(samples.tick_certificate(one.tick, 0), certified=one))
 
 
 def whole(missing: tuple[int, ...] = ()) -> list[CertifiedTick]:
@@ -121,14 +121,14 @@ def test_a_tick_that_is_due_between_two_blocks_waits_for_none(clock_s: float, wo
     """It is worked until a block says that it is over: by then operators of earlier releases have signed it, too."""
     operator = duty(3)
     operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=samples.STARTED_AT + clock_s)
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.can_receive(samples.request(slot=operator.duty.slot))
     assert bool(operator.did("work")) is worked
 
 
 def test_a_tick_that_is_requested_early_is_observed_at_its_timestamp() -> None:
     operator, due = duty(3), samples.STARTED_AT + 2 * samples.INTERVAL_S
     operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=due - 0.25)
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.can_receive(samples.request(slot=operator.duty.slot))
     assert (operator.did("work"), operator.published, operator.waits_s) == ([], [], [0.25])
 
 
@@ -156,7 +156,7 @@ def test_nobody_is_told_of_a_tick_that_nobody_asked_for_and_that_is_not_due(afte
 def test_after_a_doubtful_restart_a_tick_counts_as_begun_when_a_clock_ahead_may_have_opened_it() -> None:
     for tick, began_s in ((1, 0), (2, 0), (3, 2 * samples.INTERVAL_S - LEAD_S - TOLERANCE_S)):
         operator = duty(tick, (tick - 1) * samples.INTERVAL_S)
-        operator.hears(tick_proposal(tick, {0: 1, 1: 2, 2: 3}))
+        operator.can_receive(tick_proposal(tick, {0: 1, 1: 2, 2: 3}))
         ((_, unsigned),) = operator.did("attest")
         assert unsigned.began == samples.STARTED_AT + began_s
 
@@ -164,8 +164,8 @@ def test_after_a_doubtful_restart_a_tick_counts_as_begun_when_a_clock_ahead_may_
 def test_other_phases_have_no_ticks() -> None:
     operator = duty(1)
     view = samples.view(PhaseType.COORDINATION)
-    operator.outcomes["look"] = Evidence(view, samples.TABLE, samples.phase(PhaseType.COORDINATION))
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.outcomes["look"] = ChainSnapshot(view, samples.TABLE, samples.phase(PhaseType.COORDINATION))
+    operator.can_receive(samples.request(slot=operator.duty.slot))
     assert operator.reason is Reason.WRONG_TICK
 
 
@@ -177,14 +177,14 @@ def test_the_series_needs_no_handler() -> None:
 
 def test_a_proposal_for_the_series_slot_is_no_proposal_of_observations() -> None:
     operator = duty(after_s=1)
-    operator.hears(samples.proposal(whose(0), {0: 1, 1: 2, 2: 3}))
+    operator.can_receive(samples.proposal(whose(0), {0: 1, 1: 2, 2: 3}))
     assert operator.reason is Reason.WRONG_ROUND
 
 
 def test_what_was_proposed_for_another_slot_is_worthless_for_a_tick() -> None:
     operator = duty(2, samples.INTERVAL_S + 1)
     proposal = samples.proposal(whose(0), {0: 1, 1: 2, 2: 3})
-    operator.hears(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
+    operator.can_receive(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 
@@ -236,7 +236,7 @@ def test_a_tick_that_is_seen_certified_while_a_series_is_verified_cannot_be_left
     series = proposed(operator, [samples.certified_tick(1, 1)])
     operator.outcomes["verify"] = True
     shown(operator, samples.certified_tick(4, 4))
-    series.ends(True)
+    series.exit_code_fds(True)
     assert operator.reason is Reason.TICK_LEFT_OUT
     assert not operator.did("attest")
 
@@ -260,7 +260,7 @@ def test_ticks_that_are_not_signed_are_neither_kept_nor_attested() -> None:
     shown(operator, samples.certified_tick(4, 104))
     assert operator.reason is Reason.TICK_NOT_CERTIFIED
     assert operator.published == [], "nobody waits for a refusal of a certificate"
-    assert not operator.duty.is_worth_keeping
+    assert not operator.duty.has_certified_ticks
     proposed(operator, whole(missing=(4,)))
     assert operator.refusals == [Reason.TICK_NOT_CERTIFIED.code]
     assert not operator.did("attest")
@@ -330,7 +330,7 @@ def test_no_tick_before_its_time_ends_a_series_however_little_stake_suffices(sto
 
 
 def test_a_tick_too_large_for_the_series_is_not_believed_and_no_series_with_it_is_signed() -> None:
-    room = largest_value(samples.UPDATES)
+    room = max_series_value_bytes(samples.UPDATES)
     assert room >= MAX_OBSERVATION_BYTES, "twelve ticks leave more room than an observation has"
     most, over = (
         replace(samples.certified_tick(12, 0), value=TickValue(False, bytes(size)).encode())
@@ -347,7 +347,7 @@ def test_a_tick_too_large_for_the_series_is_not_believed_and_no_series_with_it_i
 def test_a_series_from_another_aggregator_than_the_round_s_is_refused() -> None:
     operator = duty()
     other = next(one for one in samples.AGGREGATORS if one != whose(0))
-    operator.hears(samples.series_proposal(other, whole(), 12))
+    operator.can_receive(samples.series_proposal(other, whole(), 12))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 

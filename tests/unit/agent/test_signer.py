@@ -122,11 +122,11 @@ def test_attestations_that_wait_together_take_one_commit_and_one_digest_a_slot(t
     ]
     with Journal.open(tmp_path / "journal") as journal, ThreadPoolExecutor(len(wanted)) as threads:
         before = journal._generation
-        with journal._turn:
+        with journal._access_lock:
             recording = [
                 threads.submit(journal.record_attestation, one.digest, one.attestation) for one in wanted
             ]
-            while len(journal._waiting) < len(wanted):
+            while len(journal._queued) < len(wanted):
                 time.sleep(0.001)
         recorded = [one.result() for one in recording]
         assert journal._generation == before + 1
@@ -345,7 +345,7 @@ def test_a_mark_that_could_not_be_raised_is_before_the_signature_is_said(
     with Journal.open(path) as journal:
         signer, before = signer_on(journal), mark.read_text()
         with monkeypatch.context() as disk:
-            disk.setattr("agent.journal.sqlite._raise_mark", no_room)
+            disk.setattr("agent.journal.sqlite._write_mark", no_room)
             for _ in range(2):
                 with pytest.raises(SignerError, match="no space"):
                     attest(signer, b"result")

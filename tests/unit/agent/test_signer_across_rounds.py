@@ -12,7 +12,7 @@ import samples
 from counting_key import CountingKey
 from evidence_cases import across_rounds
 
-from agent.journal.port import KEPT_TICKS
+from agent.journal.port import RETAINED_TICKS
 from agent.journal.pruning import DAY_S
 from agent.journal.sqlite import Journal
 from agent.signer.signer import OperatorKeys, Signer
@@ -24,10 +24,10 @@ from hourglass.errors import RefusedError, SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import ChainTime, InputsHash, ReferenceTimestamp, Round, Tick
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation
 
-ROUNDS = (0, 1, FIRST_ROUND_AHEAD - 1, FIRST_ROUND_AHEAD, FIRST_ROUND_AHEAD + 12_345)
+ROUNDS = (0, 1, FIRST_SPECULATIVE_ROUND - 1, FIRST_SPECULATIVE_ROUND, FIRST_SPECULATIVE_ROUND + 12_345)
 
 
 def refusal(signer: Signer, result: bytes, round: int, tick: int = 0, **changes: Any) -> Reason | None:
@@ -69,7 +69,7 @@ def test_signer_refuses_a_pair_of_rounds_exactly_if_it_is_evidence(tick: int, co
 )
 def test_failed_forecast_leaves_round_0_free_after_a_restart(tmp_path: Path, changed: dict[str, Any]) -> None:
     with Journal.open(tmp_path / "journal") as journal:
-        assert refusal(Signer(journal, samples.operator_keys(0)), b"one", FIRST_ROUND_AHEAD) is None
+        assert refusal(Signer(journal, samples.operator_keys(0)), b"one", FIRST_SPECULATIVE_ROUND) is None
     with Journal.open(tmp_path / "journal") as journal:
         signer = Signer(journal, samples.operator_keys(0))
         assert refusal(signer, b"other", 0) is Reason.RESULT_SIGNED
@@ -90,17 +90,19 @@ def test_concurrent_requests_for_two_rounds_reach_the_key_once(tmp_path: Path) -
     keys = OperatorKeys(Account(samples.OPERATORS[0], samples.SECRETS[0]), {samples.SET: key})
     with Journal.open(tmp_path / "journal") as journal, ThreadPoolExecutor(2) as threads:
         signer = Signer(journal, keys)
-        outcomes = set(threads.map(refusal, (signer, signer), (b"one", b"other"), (0, FIRST_ROUND_AHEAD)))
+        outcomes = set(
+            threads.map(refusal, (signer, signer), (b"one", b"other"), (0, FIRST_SPECULATIVE_ROUND))
+        )
     assert (key.asked, outcomes) == (1, {None, Reason.RESULT_SIGNED})
 
 
 def test_pruned_speculative_result_blocks_round_0(tmp_path: Path) -> None:
     with Journal.open(tmp_path / "journal") as journal:
         signer = Signer(journal, samples.operator_keys(0))
-        assert refusal(signer, b"one", FIRST_ROUND_AHEAD) is None
+        assert refusal(signer, b"one", FIRST_SPECULATIVE_ROUND) is None
         assert refusal(signer, b"the last row is never pruned", 0, tick=1) is None
         for day in range(33):
-            signer.stay_alive(ChainTime(samples.STARTED_AT + day * DAY_S))
+            signer.record_heartbeat(ChainTime(samples.STARTED_AT + day * DAY_S))
         assert journal.attestations(samples.OBSERVATION_SLOT) == ()
         assert refusal(signer, b"other", 0, began=journal.watermark) is Reason.BELOW_WATERMARK
 
@@ -110,7 +112,7 @@ class PrunedWhileRead(MemoryJournal):
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
         if super().attestations(slot) and slot.tick == 1:
-            assert refusal(Signer(self, samples.operator_keys(0)), b"later", 0, 1 + KEPT_TICKS) is None
+            assert refusal(Signer(self, samples.operator_keys(0)), b"later", 0, 1 + RETAINED_TICKS) is None
         return super().attestations(slot)
 
 

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 import agent.journal.sqlite
-from agent.journal.interchange import decode_journal, encode_journal, merge, page_of
+from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from agent.signer.signer import OperatorKeys, Signer
 from hourglass.bls.curve import G1Point
@@ -80,7 +80,7 @@ class Operating(RuleBasedStateMachine):
         self.now = ChainTime(samples.STARTED_AT)
         self.began: dict[int, ChainTime] = {}
         self.released: dict[tuple[int, int], tuple[bytes, bytes]] = {}
-        self.copies: list[tuple[ChainTime, Path]] = []
+        self.backups: list[tuple[ChainTime, Path]] = []
         self.machine = Machine(self._fresh(), names=self.names)
         self._pwrite, self._fdatasync = os.pwrite, os.fdatasync
         self._journals_os = patch.object(agent.journal.sqlite, "os", self)
@@ -114,7 +114,7 @@ class Operating(RuleBasedStateMachine):
         except SignerError as error:
             assert error.reason in (Reason.WOULD_EQUIVOCATE, Reason.BELOW_WATERMARK)
             made = None
-        if self._died() or made is None:
+        if self._on_crash() or made is None:
             return
         assert before is None or before == (result, made.signature)
         self.released[index, round] = (result, made.signature)
@@ -126,14 +126,14 @@ class Operating(RuleBasedStateMachine):
             self.began.setdefault(index, self.now)
         self.machine.dies_at, self.machine.step = dies_at, 0
         made = dict[int, bytes]()
-        with self.signer.one_commit():
+        with self.signer.transaction():
             for index in indexes:
                 slot, began = samples.SLOT._replace(phase_index=PhaseIndex(index)), self.began[index]
                 with suppress(SignerError):
                     made[index] = self.signer.attest(
                         samples.unsigned(result, slot=slot, began=began)
                     ).signature
-        if self._died():
+        if self._on_crash():
             return
         for index, signature in made.items():
             assert self.released.setdefault((index, 0), (result, signature)) == (result, signature)
@@ -147,28 +147,28 @@ class Operating(RuleBasedStateMachine):
     def note_the_time(self, dies_at: int | None) -> None:
         self.now = ChainTime(self.now + 10)
         self.machine.dies_at, self.machine.step = dies_at, 0
-        self.signer.stay_alive(self.now)
-        self._died()
+        self.signer.record_heartbeat(self.now)
+        self._on_crash()
 
     @rule()
     def restart(self) -> None:
-        self._stop()
+        self._fail_waiting_calls()
         self._start()
 
     @rule()
     def take_a_copy(self) -> None:
-        self._stop()
+        self._fail_waiting_calls()
         copy = self._fresh(exist=False)
         shutil.copytree(self.machine.folder, copy)
-        self.copies.append((self.now, copy))
+        self.backups.append((self.now, copy))
         self._start()
 
     @rule(number=st.integers(0, 9))
     def put_an_old_copy_back(self, number: int) -> None:
         """Both files of it, which no file can tell; younger ones than the trusted time are the documented gap."""
-        if self.copies:
-            taken, copy = self.copies[number % len(self.copies)]
-            self._stop()
+        if self.backups:
+            taken, copy = self.backups[number % len(self.backups)]
+            self._fail_waiting_calls()
             self.now = ChainTime(max(self.now, taken + TRUSTED_S + 1))
             self.machine = Machine(self._fresh(exist=False), names=self.names)
             shutil.copytree(copy, self.machine.folder)
@@ -176,7 +176,7 @@ class Operating(RuleBasedStateMachine):
 
     @rule()
     def lose_the_disk(self) -> None:
-        self._stop()
+        self._fail_waiting_calls()
         self.now = ChainTime(self.now + 1)
         self.machine = Machine(self._fresh(), names=self.names)
         self._start()
@@ -184,13 +184,13 @@ class Operating(RuleBasedStateMachine):
     @rule(into=st.integers(0, 9))
     def move_to_another_machine(self, into: int) -> None:
         """By the interchange file, into an empty journal or one that this operator used before."""
-        page = page_of(self.signer.operator, self.journal, *self.journal.everything())
+        page = journal_contents(self.signer.operator, self.journal, *self.journal.iter_contents())
         data = b"".join(encode_journal(page))
-        self._stop()
+        self._fail_waiting_calls()
         target = Machine(self._fresh(), names=self.names)
-        if self.copies and into % 2:
+        if self.backups and into % 2:
             target = Machine(self._fresh(exist=False), names=self.names)
-            shutil.copytree(self.copies[into % len(self.copies)][1], target.folder)
+            shutil.copytree(self.backups[into % len(self.backups)][1], target.folder)
         self.machine = target
         with Journal.open(target.folder / "journal") as journal:
             merge(decode_journal(data), journal)
@@ -209,7 +209,7 @@ class Operating(RuleBasedStateMachine):
                 assert self.began[index] < self.journal.watermark, "else another digest would be signed"
 
     def teardown(self) -> None:
-        self._stop()
+        self._fail_waiting_calls()
         self._journals_os.stop()
         self.root.cleanup()
 
@@ -229,18 +229,18 @@ class Operating(RuleBasedStateMachine):
         key = WatchedKey(LocalBlsSigner(samples.KEYS[0], samples.BACKEND), self.machine)
         account = Account(samples.OPERATORS[0], samples.SECRETS[0])
         self.signer = Signer(self.journal, OperatorKeys(account, {samples.SET: key}))
-        self.signer.vouch(self.now, TRUSTED_S)
+        self.signer.check_freshness(self.now, TRUSTED_S)
 
-    def _stop(self) -> None:
+    def _fail_waiting_calls(self) -> None:
         self.machine.dies_at = None
         self.context.__exit__(None, None, None)
 
-    def _died(self) -> bool:
+    def _on_crash(self) -> bool:
         """Then life goes on with what was on the disk at that step."""
         left = self.machine.left
         if left is None:
             return False
-        self._stop()
+        self._fail_waiting_calls()
         self.machine = Machine(left, names=self.names)
         self._start()
         return True

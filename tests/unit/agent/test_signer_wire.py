@@ -13,67 +13,69 @@ from agent.signer.port import SignedBefore
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_FRAME_BYTES,
-    MAX_RECALLED,
     MAX_RECALLED_BYTES,
-    Answer,
-    AskSigned,
-    Failed,
-    Named,
-    Noted,
-    NoteTime,
-    Question,
+    MAX_RECALLED_ROUNDS,
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    IdentityRequest,
+    IdentityResponse,
+    RecallRequest,
     SetKey,
-    Who,
-    decode_answer,
-    decode_question,
-    encode_answer,
-    encode_question,
+    SignerRequest,
+    SignerResponse,
+    build_recall_response,
+    decode_request,
+    decode_response,
+    encode_request,
+    encode_response,
     frame_length,
-    recalled,
 )
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Round
 
 ATTEST = samples.unsigned()
-QUESTIONS: tuple[Question, ...] = (
-    Who(),
-    AskSigned(samples.OBSERVATION_SLOT),
-    AskSigned(task_samples.SLOT.observation_slot),
-    NoteTime(samples.STARTED_AT),
+QUESTIONS: tuple[SignerRequest, ...] = (
+    IdentityRequest(),
+    RecallRequest(samples.OBSERVATION_SLOT),
+    RecallRequest(task_samples.SLOT.observation_slot),
+    HeartbeatRequest(samples.STARTED_AT),
     samples.unsigned_observation(b"\x01"),
     ATTEST,
     replace(ATTEST, ecdsa_domain=b"\x0d" * 32),
     replace(ATTEST, slot=task_samples.SLOT),
 )
-ANSWERS: tuple[Answer, ...] = (
-    Named(samples.OPERATORS[0]),
-    Named(samples.OPERATORS[0], (SetKey(samples.SET, b"\x01" * 64), SetKey(samples.SET, b"\x02" * 20))),
+ANSWERS: tuple[SignerResponse, ...] = (
+    IdentityResponse(samples.OPERATORS[0]),
+    IdentityResponse(
+        samples.OPERATORS[0], (SetKey(samples.SET, b"\x01" * 64), SetKey(samples.SET, b"\x02" * 20))
+    ),
     SignedBefore(None, ()),
     SignedBefore(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
-    Noted(True),
+    HeartbeatResponse(True),
     samples.observation_message(0, 7),
     samples.attestation(0, b"a"),
-    Failed(Reason.WOULD_EQUIVOCATE.code, "In execution 0x0e."),
+    ErrorResponse(Reason.WOULD_EQUIVOCATE.code, "In execution 0x0e."),
 )
 
 
 @pytest.mark.parametrize("question", QUESTIONS)
-def test_a_question_comes_back_as_it_went(question: Question) -> None:
-    frame = encode_question(question)
+def test_a_question_comes_back_as_it_went(question: SignerRequest) -> None:
+    frame = encode_request(question)
     assert frame_length(frame[:LENGTH_BYTES]) == len(frame) - LENGTH_BYTES
-    assert decode_question(frame[LENGTH_BYTES:]) == question
+    assert decode_request(frame[LENGTH_BYTES:]) == question
 
 
 @pytest.mark.parametrize("answer", ANSWERS)
-def test_an_answer_comes_back_as_it_went(answer: Answer) -> None:
-    assert decode_answer(encode_answer(answer)[LENGTH_BYTES:]) == answer
+def test_an_answer_comes_back_as_it_went(answer: SignerResponse) -> None:
+    assert decode_response(encode_response(answer)[LENGTH_BYTES:]) == answer
 
 
 def test_no_question_carries_a_digest() -> None:
     asked = {"v": 1, "t": "sign", "b": {"digest": b"\x01" * 32}}
     with pytest.raises(DecodeError) as refused:
-        decode_question(msgpack.packb(asked))
+        decode_request(msgpack.packb(asked))
     assert refused.value.reason is Reason.UNKNOWN_MESSAGE
 
 
@@ -86,7 +88,7 @@ def test_a_frame_that_would_be_too_long_is_refused_before_it_is_read() -> None:
 
 def test_a_newer_version_is_refused_as_such() -> None:
     with pytest.raises(DecodeError) as refused:
-        decode_question(msgpack.packb({"v": 2, "t": "who", "b": {}}))
+        decode_request(msgpack.packb({"v": 2, "t": "who", "b": {}}))
     assert refused.value.reason is Reason.UNSUPPORTED_VERSION
 
 
@@ -94,19 +96,21 @@ def test_of_many_rounds_the_latest_that_fit_are_recalled() -> None:
     def of_rounds(count: int, size: int) -> SignedBefore:
         rounds = (samples.OBSERVATION_SLOT.in_round(Round(number)) for number in range(count))
         some = samples.attestation(0, b"x")
-        return recalled(None, tuple(replace(some, slot=slot, result=bytes(size)) for slot in rounds))
+        return build_recall_response(
+            None, tuple(replace(some, slot=slot, result=bytes(size)) for slot in rounds)
+        )
 
-    small = of_rounds(MAX_RECALLED + 6, 1).attestations
-    assert [one.slot.round for one in small] == list(range(6, MAX_RECALLED + 6))
+    small = of_rounds(MAX_RECALLED_ROUNDS + 6, 1).attestations
+    assert [one.slot.round for one in small] == list(range(6, MAX_RECALLED_ROUNDS + 6))
     large = of_rounds(10, MAX_RECALLED_BYTES // 9)
     assert [one.slot.round for one in large.attestations] == list(range(2, 10))
-    assert decode_answer(encode_answer(large)[LENGTH_BYTES:]) == large
+    assert decode_response(encode_response(large)[LENGTH_BYTES:]) == large
 
 
 @settings(max_examples=200)
 @given(
     frame=st.sampled_from(
-        [encode_question(one) for one in QUESTIONS] + [encode_answer(one) for one in ANSWERS]
+        [encode_request(one) for one in QUESTIONS] + [encode_response(one) for one in ANSWERS]
     ),
     flips=st.lists(st.tuples(st.integers(0, 10_000), st.integers(1, 255)), max_size=4),
     cut=st.integers(0, 40),
@@ -118,7 +122,7 @@ def test_a_damaged_frame_is_read_or_refused_with_a_reason(
     for place, bits in flips:
         if data:
             data[place % len(data)] ^= bits
-    for decode in (decode_question, decode_answer):
+    for decode in (decode_request, decode_response):
         try:
             decode(bytes(data))
         except DecodeError as error:
@@ -133,7 +137,7 @@ def test_a_damaged_frame_is_read_or_refused_with_a_reason(
 @settings(max_examples=200)
 @given(st.binary(max_size=200))
 def test_any_bytes_are_read_or_refused_with_a_reason(data: bytes) -> None:
-    for decode in (decode_question, decode_answer):
+    for decode in (decode_request, decode_response):
         try:
             decode(data)
         except DecodeError as error:

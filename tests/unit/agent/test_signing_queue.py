@@ -11,7 +11,7 @@ import samples
 from counting_key import CountingKey
 
 from agent.journal.sqlite import Journal
-from agent.signer.queue import GATHER_S, SigningQueue
+from agent.signer.queue import BATCH_WINDOW_S, SigningQueue
 from agent.signer.signer import OperatorKeys, Signer
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import LocalBlsSigner
@@ -32,7 +32,7 @@ def journal(tmp_path: Path) -> Iterator[Journal]:
 
 async def attest(queue: SigningQueue, signer: Signer, index: int, result: bytes = b"result") -> Attestation:
     slot = samples.SLOT._replace(phase_index=PhaseIndex(index))
-    return await queue.ask(signer, signer.attest, samples.unsigned(result, slot=slot))
+    return await queue.submit(signer, signer.attest, samples.unsigned(result, slot=slot))
 
 
 async def attest_all(signer: Signer) -> list[Attestation | BaseException]:
@@ -55,7 +55,7 @@ def test_it_waits_a_moment_for_phases_that_are_at_work_and_for_nothing_else(jour
 
     async def attest_later(index: int) -> float:
         with queue.expecting():
-            await asyncio.sleep(index * GATHER_S / PHASES / 2)
+            await asyncio.sleep(index * BATCH_WINDOW_S / PHASES / 2)
         began = asyncio.get_running_loop().time()
         await attest(queue, signer, index)
         return asyncio.get_running_loop().time() - began
@@ -66,7 +66,7 @@ def test_it_waits_a_moment_for_phases_that_are_at_work_and_for_nothing_else(jour
     before = journal._generation
     first, *_, last = run_simulated(waited, seed=1)
     assert journal._generation == before + 1
-    assert last < first < GATHER_S, "the last one of them is waited for, and no longer"
+    assert last < first < BATCH_WINDOW_S, "the last one of them is waited for, and no longer"
 
 
 async def test_a_refusal_takes_no_other_signature_along(journal: Journal) -> None:
@@ -100,10 +100,10 @@ async def test_nothing_is_released_of_a_commit_that_fails(journal: Journal) -> N
 class HangingKey(CountingKey):
     """One that answers when it is let go."""
 
-    let_go: threading.Event = field(default_factory=threading.Event)
+    close_all: threading.Event = field(default_factory=threading.Event)
 
     def sign(self, digest: bytes) -> G1Point:
-        self.let_go.wait(10.0)
+        self.close_all.wait(10.0)
         return CountingKey.sign(self, digest)
 
 
@@ -112,7 +112,7 @@ async def test_a_key_in_another_process_holds_up_only_its_own_question(journal: 
     signer = Signer(journal, OperatorKeys(samples.operator_keys(0).account, {samples.SET: key}))
     queue = SigningQueue()
     signing = asyncio.create_task(attest(queue, signer, 0))
-    assert await queue.ask(signer, signer.recall, samples.OBSERVATION_SLOT) == (None, ())
+    assert await queue.submit(signer, signer.recall, samples.OBSERVATION_SLOT) == (None, ())
     assert not signing.done()
-    key.let_go.set()
+    key.close_all.set()
     assert (await signing).slot.phase_index == 0

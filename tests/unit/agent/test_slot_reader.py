@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import samples
 
-from agent.checks import Identity, check_depth
-from agent.slot_reader import SHARED_S, SlotReader
+from agent.checks import Identity, check_confirmations
+from agent.slot_reader import SNAPSHOT_REUSE_S, SlotReader
 from hourglass.chain.port import PhaseView
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, TriggerMode
@@ -51,7 +51,7 @@ async def test_what_a_trigger_has_fixed_is_worked_once_enough_blocks_stand_on_th
     async def works(block: int, inputs: InputsHash = samples.INPUTS) -> bool:
         chain.view = replace(chain.view, block=BlockNumber(block), inputs_hash=inputs)
         seen = await reader.read(samples.OBSERVATION_SLOT)
-        return check_depth(samples.OBSERVATION_SLOT, seen, CAREFUL) is None
+        return check_confirmations(samples.OBSERVATION_SLOT, seen, CAREFUL) is None
 
     others = InputsHash(b"\x0c" * 32)
     assert [await works(block) for block in (100, 105)] == [False, False]
@@ -68,7 +68,7 @@ def test_the_steps_of_a_stream_s_tick_share_one_read_for_a_second() -> None:
             (0.1, 1, True),
             (0.1, 0, True),
             (0, 2, False),
-            (SHARED_S + 0.1, 2, True),
+            (SNAPSHOT_REUSE_S + 0.1, 2, True),
         ):
             await asyncio.sleep(wait_s)
             await reader.read(samples.OBSERVATION_SLOT.at_tick(Tick(tick)), follows_tick)

@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from agent.starting_event_checks import StartingEvents
+from agent.starting_event_checks import StartingEventChecks
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
@@ -15,13 +15,18 @@ from hourglass.reasons import Reason
 from hourglass.workflow import abi
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
-from hourglass.workflow.starting_event import COMPLETED, MAX_EVENT_AGE_S, StartingEvent, origin_topics
+from hourglass.workflow.starting_event import (
+    MAX_EVENT_AGE_S,
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    origin_topics,
+)
 
 SCHEDULE, EXECUTION = Address(b"\3" * 20), ExecutionId(b"\5" * 32)
 CREATOR, WORKFLOW = Address(b"\4" * 20), WorkflowId(b"\6" * 32)
 BLOCK_S = 12
 CONTRACT = load_contract("EventSchedule")
-LOGGED = (COMPLETED, bytes(32), bytes(32))
+LOGGED = (PHASE_COMPLETED_TOPIC, bytes(32), bytes(32))
 WITH_ORIGIN = *LOGGED, *origin_topics(SCHEDULE, "oracle", "update")
 
 
@@ -77,11 +82,13 @@ class Chain:
         return abi.encode(["(address,string,address,bytes32[])"], [(SCHEDULE, "desk", SCHEDULE, self.awaits)])
 
 
-def judge(chain: Chain) -> StartingEvents:
-    return StartingEvents(cast("Any", chain))
+def judge(chain: Chain) -> StartingEventChecks:
+    return StartingEventChecks(cast("Any", chain))
 
 
-async def refused(judging: StartingEvents, at: int, seen: int = 200, topics: tuple[bytes, ...] = ()) -> bool:
+async def refused(
+    judging: StartingEventChecks, at: int, seen: int = 200, topics: tuple[bytes, ...] = ()
+) -> bool:
     event = StartingEvent(SCHEDULE, bytes(32), 0, topics, b"")
     found = await judging.check(EXECUTION, event, BlockNumber(at), BlockNumber(seen))
     assert found is None or found.reason is Reason.EVENT_UNSEEN
@@ -130,7 +137,7 @@ async def test_a_result_counts_in_the_form_in_which_its_schedule_awaits_it() -> 
     assert not await refused(judge(Chain(since=None, started=110)), 105, topics=WITH_ORIGIN)
 
 
-async def reason(judging: StartingEvents, at: int, seen: int = 100_000) -> Reason | None:
+async def reason(judging: StartingEventChecks, at: int, seen: int = 100_000) -> Reason | None:
     event = StartingEvent(SCHEDULE, bytes(32), 0, (), b"")
     found = await judging.check(EXECUTION, event, BlockNumber(at), BlockNumber(seen))
     return None if found is None else found.reason

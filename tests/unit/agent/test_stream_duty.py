@@ -7,28 +7,34 @@ import pytest
 import samples
 from duty_driver import Operator
 
-from agent.checks import Evidence
-from agent.stream_values import count_after, observed, readable
+from agent.checks import ChainSnapshot
+from agent.stream_values import count_after, decode_stream_observations, encode_stream_observation
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.identifiers import ChainTime, Round, StakeWeight, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.streams import END_S, LARGEST_VALUE, Latest, StreamValue, decode_latest
+from hourglass.workflow.streams import (
+    FINAL_MARGIN_S,
+    MAX_STREAM_VALUE_BYTES,
+    Latest,
+    StreamValue,
+    decode_latest,
+)
 
 LENGTH_S = samples.DEADLINE - samples.STARTED_AT
-TICKS = LENGTH_S - END_S
+TICKS = LENGTH_S - FINAL_MARGIN_S
 
 
 def operator(after_s: int = LENGTH_S) -> Operator:
     view = samples.view(PhaseType.CONTINUOUS, as_of=ChainTime(samples.STARTED_AT + after_s))
-    return Operator(Evidence(view, samples.TABLE, samples.streaming()))
+    return Operator(ChainSnapshot(view, samples.TABLE, samples.streaming()))
 
 
 def sees(one: Operator, *certified: CertifiedTick) -> None:
     for tick in certified:
-        one.hears(replace(samples.tick_certificate(1, 0), certified=tick))
+        one.can_receive(replace(samples.tick_certificate(1, 0), certified=tick))
 
 
 def proposer_of_the_end() -> Any:
@@ -38,7 +44,7 @@ def proposer_of_the_end() -> Any:
 
 
 def proposed(one: Operator, certified: list[CertifiedTick], ticks: int = TICKS) -> None:
-    one.hears(samples.series_proposal(proposer_of_the_end(), certified, ticks))
+    one.can_receive(samples.series_proposal(proposer_of_the_end(), certified, ticks))
 
 
 def test_it_remembers_one_certificate_however_many_it_has_seen() -> None:
@@ -102,29 +108,29 @@ def seen(*counts: tuple[int, int]) -> Any:
 
 
 def test_stake_counts_the_values_and_not_whoever_says_most() -> None:
-    assert count_after(readable(seen((7, 40), (7, 30), (4_000, 30))), Tick(100)) == 8
-    assert count_after(readable(seen((7, 40), (7, 30), (0, 30))), Tick(100)) == 8
+    assert count_after(decode_stream_observations(seen((7, 40), (7, 30), (4_000, 30))), Tick(100)) == 8
+    assert count_after(decode_stream_observations(seen((7, 40), (7, 30), (0, 30))), Tick(100)) == 8
 
 
 def test_there_are_never_more_values_than_ticks() -> None:
-    assert count_after(readable(seen((2**31, 1))), Tick(3)) == 3
+    assert count_after(decode_stream_observations(seen((2**31, 1))), Tick(3)) == 3
 
 
 def test_an_observation_that_is_none_does_not_count() -> None:
     others = [(b"", StakeWeight(99)), (b"\0" + bytes(32), StakeWeight(99))]
-    assert count_after(readable([*others, *seen((7, 1))]), Tick(100)) == 8
+    assert count_after(decode_stream_observations([*others, *seen((7, 1))]), Tick(100)) == 8
     with pytest.raises(HandlerError) as failed:
-        readable(others)
+        decode_stream_observations(others)
     assert failed.value.reason is Reason.REDUCER_FAILED
 
 
 def test_a_stream_can_t_be_stopped_and_has_room_for_small_values() -> None:
     due = ChainTime(1)
-    assert StreamValue.decode(observed(b"x", False, due, 4)) == StreamValue(due, 4, b"x")
+    assert StreamValue.decode(encode_stream_observation(b"x", False, due, 4)) == StreamValue(due, 4, b"x")
     for value, stop, reason in (
         (b"x", True, Reason.HANDLER_FAILED),
-        (bytes(LARGEST_VALUE + 1), False, Reason.RESULT_TOO_LARGE),
+        (bytes(MAX_STREAM_VALUE_BYTES + 1), False, Reason.RESULT_TOO_LARGE),
     ):
         with pytest.raises(HandlerError) as failed:
-            observed(value, stop, due, 0)
+            encode_stream_observation(value, stop, due, 0)
         assert failed.value.reason is reason

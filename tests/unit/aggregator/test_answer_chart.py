@@ -9,20 +9,20 @@ import samples
 from effort import PATIENCE
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
-from aggregator.attempt.timings import AnswerTimes
-from aggregator.console.answer_chart import AnswerChart, chart_of
+from aggregator.attempt.timings import ResponseTimes
+from aggregator.console.answer_chart import ResponseChart, build_chart
 from aggregator.console.formats import OperatorNames, percent, seconds
-from hourglass.records.status_answers import counted
+from hourglass.records.status_answers import tally_snapshot
 
 NAMES = OperatorNames({str(samples.OPERATORS[0]): "north"})
 
 
 def _phase(signed: dict[int, tuple[bytes, float]]) -> dict[str, Any]:
     """As the status API tells it. `signed`: by operator, what and when."""
-    times = AnswerTimes(samples.TABLE)
+    times = ResponseTimes(samples.TABLE)
     for number, (result, at) in signed.items():
-        times.heard(AttestationReceived(samples.attestation(number, result)), at)
-    times.heard(RefusalReceived(samples.refusal(4, "handler_failed")), 0.5)
+        times.record(AttestationReceived(samples.attestation(number, result)), at)
+    times.record(RefusalReceived(samples.refusal(4, "handler_failed")), 0.5)
     results = sorted({result for result, _ in signed.values()})
     return {
         "tick": 0,
@@ -31,7 +31,7 @@ def _phase(signed: dict[int, tuple[bytes, float]]) -> dict[str, Any]:
         "journey": {"opened": 0.0, "quorum": 2.0},
         "open_s": 2.5,
         "is_waiting": False,
-        "answers": times.told(0.0),
+        "answers": times.as_data(0.0),
         "digests": [{"digest": one.hex(), "result": "0x" + one.hex(), "round": 0} for one in results],
         "decided": None,
         "operators": [
@@ -47,8 +47,8 @@ def _phase(signed: dict[int, tuple[bytes, float]]) -> dict[str, Any]:
     }
 
 
-def _drawn(phase: dict[str, Any]) -> AnswerChart:
-    return chart_of(phase, counted(phase), NAMES)
+def _drawn(phase: dict[str, Any]) -> ResponseChart:
+    return build_chart(phase, tally_snapshot(phase), NAMES)
 
 
 def test_stake_rises_with_each_signature_and_falls_never() -> None:

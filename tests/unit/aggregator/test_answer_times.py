@@ -3,18 +3,18 @@
 import samples
 
 from aggregator.attempt.events import AttestationReceived, ObservationReceived, RefusalReceived
-from aggregator.attempt.timings import MIN_ANSWERS, AnswerTimes, short_hash
-from hourglass.certificate.slots import OBSERVED_AHEAD
+from aggregator.attempt.timings import MIN_RESPONSES_PER_OPERATOR, ResponseTimes, short_hash
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK
 from hourglass.workflow.identifiers import Round
 
 
 def test_an_answer_that_is_said_again_keeps_its_time() -> None:
-    times = AnswerTimes(samples.TABLE)
-    times.heard(AttestationReceived(samples.attestation(0, b"five")), 12.0)
-    times.heard(AttestationReceived(samples.attestation(0, b"five")), 14.0)
-    times.heard(ObservationReceived(samples.observation_message(1, 5)), 11.0)
-    times.heard(RefusalReceived(samples.refusal(2, "handler_failed")), 13.0)
-    told = times.told(opened=10.0)
+    times = ResponseTimes(samples.TABLE)
+    times.record(AttestationReceived(samples.attestation(0, b"five")), 12.0)
+    times.record(AttestationReceived(samples.attestation(0, b"five")), 14.0)
+    times.record(ObservationReceived(samples.observation_message(1, 5)), 11.0)
+    times.record(RefusalReceived(samples.refusal(2, "handler_failed")), 13.0)
+    told = times.as_data(opened=10.0)
     assert [(one["operator"], one["said"], one["at_s"]) for one in told] == [
         (str(samples.OPERATORS[1]), "observed", 1.0),
         (str(samples.OPERATORS[0]), "signed", 2.0),
@@ -24,26 +24,26 @@ def test_an_answer_that_is_said_again_keeps_its_time() -> None:
 
 
 def test_what_is_observed_ahead_of_the_start_is_about_the_whole_phase() -> None:
-    times = AnswerTimes(samples.TABLE)
-    slot = samples.OBSERVATION_SLOT.at_tick(OBSERVED_AHEAD)
-    times.heard(ObservationReceived(samples.observation_message(1, 5, slot=slot)), 1.0)
-    assert [one["tick"] for one in times.told(0.0)] == [0]
+    times = ResponseTimes(samples.TABLE)
+    slot = samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
+    times.record(ObservationReceived(samples.observation_message(1, 5, slot=slot)), 1.0)
+    assert [one["tick"] for one in times.as_data(0.0)] == [0]
 
 
 def test_who_is_no_member_is_not_remembered() -> None:
-    times = AnswerTimes(samples.TABLE)
+    times = ResponseTimes(samples.TABLE)
     stranger = samples.AGGREGATORS[0].address
-    times.heard(AttestationReceived(samples.attestation(0, b"five", operator=stranger)), 1.0)
-    assert times.told(0.0) == []
+    times.record(AttestationReceived(samples.attestation(0, b"five", operator=stranger)), 1.0)
+    assert times.as_data(0.0) == []
 
 
 def test_whoever_says_ever_new_things_crowds_out_only_its_own() -> None:
     table = samples.TABLE
-    times = AnswerTimes(table)
-    times.heard(AttestationReceived(samples.attestation(1, b"five")), 1.0)
+    times = ResponseTimes(table)
+    times.record(AttestationReceived(samples.attestation(1, b"five")), 1.0)
     for number in range(3_000):
         slot = samples.OBSERVATION_SLOT.in_round(Round(number))
-        times.heard(AttestationReceived(samples.attestation(0, b"%d" % number, slot=slot)), 2.0)
-    kept = [one["operator"] for one in times.told(0.0)]
+        times.record(AttestationReceived(samples.attestation(0, b"%d" % number, slot=slot)), 2.0)
+    kept = [one["operator"] for one in times.as_data(0.0)]
     assert kept.count(str(samples.OPERATORS[1])) == 1
-    assert MIN_ANSWERS <= kept.count(str(samples.OPERATORS[0])) < 1_000
+    assert MIN_RESPONSES_PER_OPERATOR <= kept.count(str(samples.OPERATORS[0])) < 1_000

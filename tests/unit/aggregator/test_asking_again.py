@@ -9,7 +9,7 @@ import samples
 import task_samples
 from structlog.testing import capture_logs
 
-from aggregator.leader_rotation import Turns, insist
+from aggregator.leader_rotation import LeaderRotation, retry_forever
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.sources.tasks import TaskSource
@@ -36,7 +36,7 @@ def test_whoever_waits_for_the_chain_says_why_and_ever_more_seldom() -> None:
         return "table"
 
     async def main() -> None:
-        assert await insist(table, phase=3) == "table"
+        assert await retry_forever(table, phase=3) == "table"
 
     with capture_logs() as logs:
         run_simulated(main, 0)
@@ -49,7 +49,7 @@ class Rationed:
     """A chain behind an endpoint that answers so many requests in a second."""
 
     chain_id, state_machine = samples.CHAIN_ID, samples.MACHINE
-    most = 25
+    max_blocks = 25
 
     def __init__(self) -> None:
         self.asked: Counter[int] = Counter()
@@ -58,7 +58,7 @@ class Rationed:
         await asyncio.sleep(0.05)
         second = int(asyncio.get_running_loop().time())
         self.asked[second] += 1
-        if self.asked[second] > self.most:
+        if self.asked[second] > self.max_blocks:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 429")
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow:
@@ -99,7 +99,7 @@ def test_many_that_open_at_once_do_not_keep_each_other_from_an_endpoint_that_ans
     async def main() -> None:
         chain: Any = Rationed()
         source: WorkSource
-        turns = Turns(me, listed=tuple(one.address for one in samples.AGGREGATORS))
+        turns = LeaderRotation(me, allowlist=tuple(one.address for one in samples.AGGREGATORS))
         if kind == "phases":
             source, work = PhaseSource(chain, turns), OpenWork(samples.OBSERVATION_SLOT, samples.STARTED)
             started = WorkflowExecutionStarted(samples.EXECUTION, WorkflowId(bytes(32)), me, samples.PAYLOAD)
@@ -108,8 +108,10 @@ def test_many_that_open_at_once_do_not_keep_each_other_from_an_endpoint_that_ans
         else:
             source = TaskSource(chain, EvmTaskMailbox(chain, task_samples.MAILBOX), turns, frozenset())
             work = OpenWork(task_samples.OBSERVATION_SLOT, task_samples.STARTED)
-        openings = await asyncio.gather(*(insist(lambda: source.read_terms(work)) for _ in range(count)))
+        openings = await asyncio.gather(
+            *(retry_forever(lambda: source.read_context(work)) for _ in range(count))
+        )
         assert all(len(one.aggregators) == 2 for one in openings)
-        assert asyncio.get_running_loop().time() < 4 * count / Rationed.most
+        assert asyncio.get_running_loop().time() < 4 * count / Rationed.max_blocks
 
     run_simulated(main, 0)

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from aggregator.leader_rotation import Turns
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.phases import PhaseSource
-from aggregator.sponsorship import Causes
+from aggregator.sponsorship import SponsorshipResolver
 from hourglass import Context, Workflow
 from hourglass.chain.calls import Call, CheckPhaseTimeout
 from hourglass.chain.codec import load_contract
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     WorkflowId,
 )
-from hourglass.workflow.starting_event import StartingEvent, payload_of
+from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 CREATOR, TRUSTED, STRANGER, AGGREGATOR = (Address(bytes([number]) * 20) for number in range(1, 5))
 CREATORS_SCHEDULE, TRUSTED_ONES, STRANGERS_SCHEDULE = (
@@ -70,14 +70,14 @@ class Scene:
     asked: list[str] = field(default_factory=list)
 
     async def execution(self, which: ExecutionId) -> ExecutionView:
-        await self._ask("execution")
+        await self._read_schedule("execution")
         return ExecutionView(
             ChainTime(0), which, WORKFLOW, self.initiator, ExecutionStatus.RUNNING, ChainTime(0), None,
             self.payload, 1, frozenset(),
         )  # fmt: skip
 
     async def workflow(self, _: WorkflowId) -> RegisteredWorkflow:
-        await self._ask("workflow")
+        await self._read_schedule("workflow")
         return RegisteredWorkflow(WORKFLOW, CREATOR, 1, b"", CREATOR, (), ECHO.compile())
 
     async def aggregators(self) -> tuple[Address, ...]:
@@ -100,7 +100,7 @@ class Scene:
         assert creator == CREATOR
         return self.pays_deliveries
 
-    async def _ask(self, what: str) -> None:
+    async def _read_schedule(self, what: str) -> None:
         self.asked.append(what)
         await asyncio.sleep(self.answers_after_s)
         if self.is_down:
@@ -109,7 +109,7 @@ class Scene:
 
 def cause_of(scene: Any, call: Call = CLOSING) -> Cause:
     async def main() -> Cause:
-        causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene)
+        causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
         causes.register(partial(cause_of_delivery, causes, scene))
         return await causes.cause_of(call)
 
@@ -142,7 +142,7 @@ def test_a_creator_answers_for_trusted_accounts_and_their_schedules(scene: Scene
     ],
 )
 def test_a_stranger_who_has_a_schedule_start_for_an_event_stays_one(starter: Address, cause: Cause) -> None:
-    assert cause_of(Scene(CREATORS_SCHEDULE, payload_of(EVENT), starter=starter)) is cause
+    assert cause_of(Scene(CREATORS_SCHEDULE, encode_event_payload(EVENT), starter=starter)) is cause
 
 
 def test_an_execution_s_fee_pays_for_no_delivery_but_the_creator_may() -> None:
@@ -160,7 +160,7 @@ def test_a_start_is_its_schedule_s() -> None:
 
     async def main() -> list[Cause]:
         scene: Any = Scene(STRANGER)
-        causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene)
+        causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
         causes.register(partial(cause_of_start, causes.authorization, known))
         starts = [StartOccurrence(schedule, b"") for schedule in (*OWNERS, NAMES_ITS_OWNER, STRANGER)]
         unpaid = StartOccurrence(STRANGERS_SCHEDULE, b"", is_paid=False)
@@ -174,11 +174,11 @@ def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_fo
     async def main() -> None:
         for initiator in (CREATOR, STRANGER):
             scene: Any = Scene(initiator)
-            source = PhaseSource(scene, Turns(AGGREGATOR))
+            source = PhaseSource(scene, LeaderRotation(AGGREGATOR))
             source.history.add(BlockNumber(1), WorkflowExecutionStarted(EXECUTION, WORKFLOW, initiator, b""))
             await source.workflow(WORKFLOW)
-            causes = Causes(source, scene)
-            causes.expect(EXECUTION)
+            causes = SponsorshipResolver(source, scene)
+            causes.prefetch(EXECUTION)
             for phase in range(5):
                 await causes.cause_of(CheckPhaseTimeout(EXECUTION, PhaseIndex(phase)))
             assert scene.asked == ["workflow"] + ["execution"] * (initiator == STRANGER)
@@ -190,7 +190,7 @@ def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_fo
 def test_a_chain_that_does_not_say_holds_nothing_up_and_is_asked_again(trouble: dict[str, Any]) -> None:
     async def main() -> None:
         scene: Any = Scene(CREATOR, **trouble)
-        causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene)
+        causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
         async with asyncio.timeout(2.0):
             assert await causes.cause_of(CLOSING) is Cause.STRANGER
         scene.is_down = False
@@ -220,7 +220,9 @@ def test_the_creator_answers_for_their_own_streams_and_no_fee_for_a_stranger_s(
     scene: Any = Scene(initiator, has_paid_fee=True)
 
     async def main() -> bool:
-        return await Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene).is_own_start(EXECUTION)
+        return await SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene).is_sponsored(
+            EXECUTION
+        )
 
     assert run_simulated(main, 0) is is_own
 
@@ -229,7 +231,9 @@ def test_while_the_chain_does_not_say_a_stream_is_neither_taken_nor_declined() -
     scene: Any = Scene(CREATOR, is_down=True)
 
     async def main() -> bool:
-        return await Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene).is_own_start(EXECUTION)
+        return await SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene).is_sponsored(
+            EXECUTION
+        )
 
     with pytest.raises(ChainError):
         run_simulated(main, 0)

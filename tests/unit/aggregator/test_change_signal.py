@@ -8,12 +8,12 @@ ONE, OTHER = ExecutionId(b"\x01" * 32), ExecutionId(b"\x02" * 32)
 
 async def test_watchers_of_one_execution_hear_of_it_and_of_the_chain_alone() -> None:
     changes = ChangeSignal()
-    with changes.watched(ONE) as one, changes.watched(None) as anything:
-        changes.tell(OTHER)
+    with changes.watch(ONE) as one, changes.watch(None) as anything:
+        changes.notify(OTHER)
         assert (one.is_set(), anything.is_set()) == (False, True)
-        changes.tell(ONE)
+        changes.notify(ONE)
         assert one.is_set()
         one.clear()
-        changes.tell()
+        changes.notify()
         assert one.is_set()
     assert changes.watchers == 0

@@ -12,13 +12,19 @@ import samples
 from evidence_cases import equivocation
 
 from aggregator.attempt.collection import MAX_ACCUSATIONS
-from aggregator.attempt.events import Accuse, AttestationReceived, CertificateHolds, Certify, Opened
+from aggregator.attempt.events import (
+    AttestationReceived,
+    CertificateVerified,
+    Certify,
+    ReportEquivocation,
+    SessionOpened,
+)
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.equivocations import MAX_KEPT, Accusations
-from aggregator.leader_rotation import Pace
-from aggregator.session_driver import Driver, Edges
+from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
+from aggregator.leader_rotation import TimingConfig
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.status_report import NodeReport
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.evidence import Equivocation
@@ -29,7 +35,7 @@ from hourglass.workflow.phases import PhaseType
 
 def session(phase_type: PhaseType = PhaseType.IMMEDIATE) -> PhaseSession:
     made = PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=samples.AGGREGATORS[0].address,
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -41,9 +47,9 @@ def session(phase_type: PhaseType = PhaseType.IMMEDIATE) -> PhaseSession:
             table=samples.TABLE,
             aggregators=tuple(one.address for one in samples.AGGREGATORS),
         ),
-        Pace(grace_s=0.0),
+        TimingConfig(grace_s=0.0),
     )
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     return made
 
 
@@ -52,7 +58,7 @@ def attest(to: PhaseSession, number: int, result: bytes, **changes: Any) -> tupl
 
 
 def accused(effects: tuple[Any, ...]) -> list[Any]:
-    return [one.evidence for one in effects if isinstance(one, Accuse)]
+    return [one.evidence for one in effects if isinstance(one, ReportEquivocation)]
 
 
 def test_two_results_in_one_slot_are_evidence_at_once() -> None:
@@ -71,7 +77,7 @@ def test_also_when_the_slot_is_decided_already() -> None:
     (wish,) = [one for one in effects if isinstance(one, Certify)]
     points = bn254.points_of(wish.signatures)
     certificate = certify(samples.TABLE, wish.message_hash, points, samples.BACKEND)
-    made.receive(CertificateHolds(wish.slot, wish.digest, certificate, tuple(points)), 0.0)
+    made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(points)), 0.0)
     assert made.decision is not None
     (evidence,) = accused(attest(made, 1, b"other"))
     evidence.check(samples.BACKEND)
@@ -92,27 +98,27 @@ def test_a_flood_in_somebody_s_name_takes_few_pairings() -> None:
     assert 1 <= len(found) <= MAX_ACCUSATIONS
 
 
-def driver(accusations: Accusations) -> Driver:
+def driver(accusations: EvidenceStore) -> SessionDriver:
     nothing: Any = None
-    edges = Edges(nothing, nothing, samples.AGGREGATORS[0], samples.BACKEND, accusations.keep)
-    return Driver(session(), edges, StepTimes())
+    edges = SessionDependencies(nothing, nothing, samples.AGGREGATORS[0], samples.BACKEND, accusations.add)
+    return SessionDriver(session(), edges, StepTimes())
 
 
 def test_only_what_holds_is_kept() -> None:
-    accusations = Accusations()
+    accusations = EvidenceStore()
     made = session()
     attest(made, 3, b"one")
     (void,) = accused(attest(made, 3, b"other", signature=samples.attestation(2, b"other").signature))
-    driver(accusations)._accuse(void)
+    driver(accusations)._verify_and_store_evidence(void)
     assert not accusations.found
-    driver(accusations)._accuse(equivocation())
+    driver(accusations)._verify_and_store_evidence(equivocation())
     assert list(accusations.found.values()) == [equivocation()]
 
 
 def test_evidence_is_written_once_and_whole(tmp_path: Path) -> None:
-    accusations = Accusations(tmp_path / "evidence")
+    accusations = EvidenceStore(tmp_path / "evidence")
     for _ in range(3):
-        accusations.keep(equivocation())
+        accusations.add(equivocation())
     (file,) = (tmp_path / "evidence").iterdir()
     assert decode_evidence(file.read_bytes()) == equivocation()
     assert json.loads(file.read_bytes())["operator"] == str(samples.OPERATORS[0])
@@ -120,27 +126,30 @@ def test_evidence_is_written_once_and_whole(tmp_path: Path) -> None:
 
 def test_a_folder_that_takes_nothing_costs_the_file_and_not_the_evidence(tmp_path: Path) -> None:
     (tmp_path / "evidence").write_text("in the way")
-    accusations = Accusations(tmp_path / "evidence")
-    accusations.keep(equivocation())
+    accusations = EvidenceStore(tmp_path / "evidence")
+    accusations.add(equivocation())
     assert accusations.found
 
 
 def test_so_many_are_kept_and_no_more() -> None:
-    accusations = Accusations()
+    accusations = EvidenceStore()
     one = equivocation()
-    for index in range(MAX_KEPT + 10):
-        accusations.keep(replace(one, slot=samples.SLOT.observation_slot.in_round(Round(index))))
-    assert len(accusations.found) == MAX_KEPT
+    for index in range(MAX_EVIDENCE_ENTRIES + 10):
+        accusations.add(replace(one, slot=samples.SLOT.observation_slot.in_round(Round(index))))
+    assert len(accusations.found) == MAX_EVIDENCE_ENTRIES
 
 
 def test_evidence_that_is_found_while_others_read_it_stops_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is checked, and kept, in a thread of its own."""
-    accusations, by = Accusations(), [replace(equivocation(), operator=who) for who in samples.OPERATORS[:3]]
+    accusations, by = (
+        EvidenceStore(),
+        [replace(equivocation(), operator=who) for who in samples.OPERATORS[:3]],
+    )
     for known in by[:2]:
-        accusations.keep(known)
+        accusations.add(known)
 
     def encode_and_find(one: Equivocation) -> bytes:
-        accusations.keep(by[2])
+        accusations.add(by[2])
         return encode_evidence(one)
 
     monkeypatch.setattr("aggregator.status_report.encode_evidence", encode_and_find)
@@ -149,12 +158,12 @@ def test_evidence_that_is_found_while_others_read_it_stops_nobody(monkeypatch: p
 
 
 def test_more_by_an_operator_that_was_found_out_in_a_slot_is_no_news(monkeypatch: pytest.MonkeyPatch) -> None:
-    accusations, clock = Accusations(), iter((10.0, 20.0, 30.0))
+    accusations, clock = EvidenceStore(), iter((10.0, 20.0, 30.0))
     monkeypatch.setattr("aggregator.equivocations.time.time", lambda: next(clock))
     for _ in range(2):
-        accusations.keep(equivocation())
+        accusations.add(equivocation())
     assert accusations.found_at == 10
-    accusations.keep(replace(equivocation(), operator=samples.OPERATORS[1]))
+    accusations.add(replace(equivocation(), operator=samples.OPERATORS[1]))
     assert accusations.found_at == 20
 
 
@@ -162,14 +171,14 @@ def test_however_often_somebody_looks_each_piece_is_made_readable_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """256 of them take a fifth of a second, and an open page looks every half."""
-    accusations, encoded = Accusations(), []
+    accusations, encoded = EvidenceStore(), []
 
     def encode(one: Equivocation) -> bytes:
         encoded.append(one)
         return encode_evidence(one)
 
     monkeypatch.setattr("aggregator.status_report.encode_evidence", encode)
-    accusations.keep(replace(equivocation(), operator=samples.OPERATORS[4]))
+    accusations.add(replace(equivocation(), operator=samples.OPERATORS[4]))
     node = NodeReport(cast(Any, SimpleNamespace(accusations=accusations)))
     assert node.evidence() == node.evidence()
     assert len(encoded) == 1

@@ -3,7 +3,7 @@
 import pytest
 import samples
 
-from aggregator.console.execution_list import PAGE, Search, find
+from aggregator.console.execution_list import PAGE_SIZE, Search, find
 from hourglass.workflow.events import WorkflowCompleted, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, WorkflowId
@@ -37,8 +37,8 @@ def _found(history: History, **asked: str) -> list[ExecutionId]:
 
 
 def test_the_newest_come_first_a_page_at_a_time(history: History) -> None:
-    assert _found(history) == [_id(number) for number in range(COUNT - 1, COUNT - 1 - PAGE, -1)]
-    assert _found(history, page="3") == [_id(number) for number in range(COUNT - 1 - 2 * PAGE, -1, -1)]
+    assert _found(history) == [_id(number) for number in range(COUNT - 1, COUNT - 1 - PAGE_SIZE, -1)]
+    assert _found(history, page="3") == [_id(number) for number in range(COUNT - 1 - 2 * PAGE_SIZE, -1, -1)]
 
 
 @pytest.mark.parametrize(

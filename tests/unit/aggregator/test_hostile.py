@@ -14,30 +14,30 @@ from aggregator import session_driver as driving
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     Effect,
     Event,
-    NoteProblem,
     ObservationReceived,
-    Opened,
     ProposalSigned,
     PublishRequest,
+    RecordProblem,
     RefusalReceived,
+    SessionOpened,
     SignProposal,
     SignSeries,
     SubmissionFailed,
     SubmissionMined,
     Submit,
-    Woken,
+    TimerFired,
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import Pace
-from aggregator.session_driver import Driver, Edges
+from aggregator.leader_rotation import TimingConfig
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
@@ -52,7 +52,7 @@ from messages.types import Observation, PhaseRequest, Proposal, SeriesProposal, 
 
 ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)
 FIRST, SECOND = submission_order(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index)
-PACE = Pace(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
+PACE = TimingConfig(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
 BLOCK_S = 12
 TIMEOUT_S = 120
 """A round of such a phase has half a block's time."""
@@ -63,7 +63,7 @@ def session(
 ) -> PhaseSession:
     deadline = ChainTime(samples.STARTED_AT + length_s)
     return PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=me,
             slot=samples.OBSERVATION_SLOT,
             started=replace(samples.STARTED, deadline=deadline),
@@ -80,7 +80,7 @@ def session(
 
 
 def clock(made: PhaseSession, after_s: int, now: float) -> tuple[Any, ...]:
-    return made.receive(ClockMoved(ChainTime(samples.STARTED_AT + after_s)), now)
+    return made.receive(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + after_s)), now)
 
 
 def of(kind: type[Any], effects: tuple[Any, ...]) -> list[Any]:
@@ -104,9 +104,9 @@ def attested(number: int, tick: int, value: bytes, round: int = 0) -> Attestatio
     return AttestationReceived(samples.attestation(number, value, slot))
 
 
-def certified(wish: Certify) -> CertificateHolds:
+def certified(wish: Certify) -> CertificateVerified:
     certificate = certify(samples.TABLE, wish.message_hash, bn254.points_of(wish.signatures), samples.BACKEND)
-    return CertificateHolds(wish.slot, wish.digest, certificate, tuple(wish.signatures))
+    return CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures))
 
 
 def certify_tick(made: PhaseSession, tick: int, now: float, stop: bool = False) -> tuple[Any, ...]:
@@ -147,8 +147,8 @@ def test_no_operator_can_certify_a_tick_that_the_series_has_no_room_for() -> Non
     clock(made, 0, now=0.0)
     over = TickValue(False, bytes(MAX_OBSERVATION_BYTES)).encode()
     effects = made.receive(attested(4, 1, over), 0.0)
-    assert of(NoteProblem, effects)[0].reason is Reason.WRONG_SERIES
-    assert not of(Certify, made.receive(Woken(), 10.0))
+    assert of(RecordProblem, effects)[0].reason is Reason.WRONG_SERIES
+    assert not of(Certify, made.receive(TimerFired(), 10.0))
 
 
 def over_without_tick_2() -> PhaseSession:
@@ -159,8 +159,8 @@ def over_without_tick_2() -> PhaseSession:
         clock(made, (tick - 1) * samples.INTERVAL_S, now)
         if tick != 2:
             certify_tick(made, tick, now)
-    assert made.ticking is not None
-    assert made.ticking.given_up == {2}
+    assert made.tick_tracker is not None
+    assert made.tick_tracker.abandoned == {2}
     return made
 
 
@@ -185,8 +185,8 @@ def test_who_calls_ticks_left_out_that_never_were_certified_holds_nothing_up() -
     made = over_without_tick_2()
     for step in range(200):
         made.receive(RefusalReceived(samples.refusal(4, LEFT_OUT)), 130.0 + step / 10)
-    assert made.ticking is not None
-    assert made.ticking.given_up == {2}
+    assert made.tick_tracker is not None
+    assert made.tick_tracker.abandoned == {2}
     (wish,) = of(SignSeries, clock(made, 11 * samples.INTERVAL_S + 45, now=160.0))
     assert [one.tick for one in wish.certified] == [1, *range(3, 13)]
 
@@ -195,9 +195,9 @@ def test_before_a_series_is_proposed_nobody_can_have_its_missed_ticks_asked_for_
     made = session()
     for tick in range(1, 8):
         clock(made, (tick - 1) * samples.INTERVAL_S, 10.0 * tick)
-    made.receive(Woken(), 75.0)
-    assert made.ticking is not None
-    assert made.ticking.given_up == {1, 2, 3, 4, 5, 6}
+    made.receive(TimerFired(), 75.0)
+    assert made.tick_tracker is not None
+    assert made.tick_tracker.abandoned == {1, 2, 3, 4, 5, 6}
     slot = samples.OBSERVATION_SLOT.at_tick(Tick(7))
     effects = made.receive(RefusalReceived(samples.refusal(4, LEFT_OUT, slot=slot)), 75.5)
     assert not of(PublishRequest, effects)
@@ -234,7 +234,7 @@ def test_a_proposal_goes_on_being_sent_when_its_round_is_past_and_the_next_one_s
         effects += made.receive(ObservationReceived(samples.observation_message(number, 7)), 0.0)
     (wish,) = of(SignProposal, effects)
     made.receive(signed(wish), 0.0)
-    effects = made.receive(Woken(), 7.0)
+    effects = made.receive(TimerFired(), 7.0)
     assert [
         one.message.slot.round for one in of(PublishRequest, effects) if isinstance(one.message, Proposal)
     ] == [0]
@@ -247,26 +247,32 @@ def test_a_jump_over_many_rounds_gives_one_proposal_and_not_one_for_each() -> No
         made.receive(ObservationReceived(samples.observation_message(number, 7)), 0.0)
     effects = clock(made, 100, now=0.2)
     assert len(of(SignProposal, effects)) == 1
-    assert not of(SignProposal, made.receive(Woken(), 0.3))
+    assert not of(SignProposal, made.receive(TimerFired(), 0.3))
 
 
 # ── Floods ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def driver(made: PhaseSession) -> Driver:
+def driver(made: PhaseSession) -> SessionDriver:
     nothing: Any = None
-    return Driver(made, Edges(nothing, nothing, samples.AGGREGATORS[0], samples.BACKEND), StepTimes())
+    return SessionDriver(
+        made, SessionDependencies(nothing, nothing, samples.AGGREGATORS[0], samples.BACKEND), StepTimes()
+    )
 
 
 def test_a_flood_of_answers_drowns_neither_the_clock_nor_what_became_of_own_effects(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(driving, "MAX_WAITING_BYTES", 4 * (driving.ANSWER_BYTES))
+    monkeypatch.setattr(driving, "MAX_INBOX_BYTES_PER_OPERATOR", 4 * (driving.RESPONSE_OVERHEAD_BYTES))
     made = driver(session())
     for _ in range(10):
         made.put(RefusalReceived(samples.refusal(0, "anything")))
     assert made.dropped == 6
-    facts: list[Event] = [Woken(), ClockMoved(ChainTime(1)), SubmissionFailed(Reason.CHAIN_UNREACHABLE, "")]
+    facts: list[Event] = [
+        TimerFired(),
+        ChainTimeAdvanced(ChainTime(1)),
+        SubmissionFailed(Reason.CHAIN_UNREACHABLE, ""),
+    ]
     for fact in facts:
         made.put(fact)
     waiting = made._inbox
@@ -279,7 +285,7 @@ def test_one_operator_s_flood_crowds_out_nobody_else() -> None:
     while not made.dropped:
         made.put(AttestationReceived(samples.attestation(0, bytes(16_384))))
     flooding = len(made._inbox)
-    assert flooding * 16_384 <= driving.MAX_WAITING_BYTES
+    assert flooding * 16_384 <= driving.MAX_INBOX_BYTES_PER_OPERATOR
     made.put(AttestationReceived(samples.attestation(1, bytes(16_384))))
     assert (made.dropped, len(made._inbox)) == (1, flooding + 1)
 
@@ -291,7 +297,10 @@ def test_strangers_share_one_operator_s_room() -> None:
         made.put(RefusalReceived(samples.refusal(0, "anything", operator=stranger)))
     assert made.dropped > 0
     made.put(RefusalReceived(samples.refusal(0, "anything")))
-    assert len(made._inbox) * driving.ANSWER_BYTES <= driving.MAX_WAITING_BYTES + driving.ANSWER_BYTES
+    assert (
+        len(made._inbox) * driving.RESPONSE_OVERHEAD_BYTES
+        <= driving.MAX_INBOX_BYTES_PER_OPERATOR + driving.RESPONSE_OVERHEAD_BYTES
+    )
 
 
 def test_after_a_restart_every_tick_s_answers_fit_at_once() -> None:
@@ -314,7 +323,7 @@ async def test_a_session_that_is_over_and_fails_does_not_end_the_hearing_of_othe
     work._remember(samples.OBSERVATION_SLOT, driver(session()))
     monkeypatch.setattr(PhaseSession, "receive", fail)
     assert work.route(RefusalReceived(samples.refusal(0, "anything")), samples.OBSERVATION_SLOT) is None
-    assert not work.remembered
+    assert not work.closed_sessions
 
 
 # ── Any order ─────────────────────────────────────────────────────────────────────────────────────────
@@ -340,10 +349,10 @@ class AnyOrder(RuleBasedStateMachine):
         self.wishes: list[Effect] = []
         self.series_proposed: list[SignSeries] = []
         self.decided: Any = None
-        self.hear(Opened())
-        self.hear(ClockMoved(samples.STARTED_AT))
+        self.on_message(SessionOpened())
+        self.on_message(ChainTimeAdvanced(samples.STARTED_AT))
 
-    def hear(self, event: Event) -> None:
+    def on_message(self, event: Event) -> None:
         effects = self.session.receive(event, self.now)
         for effect in effects:
             assert not isinstance(effect, Submit) or self.session.decision is not None
@@ -352,7 +361,7 @@ class AnyOrder(RuleBasedStateMachine):
 
     @rule(number=st.integers(0, 4), tick=TICKS, value=st.integers(0, 2))
     def observe(self, number: int, tick: int, value: int) -> None:
-        self.hear(ObservationReceived(observation(number, tick, value)))
+        self.on_message(ObservationReceived(observation(number, tick, value)))
 
     @rule(
         numbers=st.sampled_from([(0, 1, 2), (0, 1, 2, 3, 4), (4,), (2, 3)]),
@@ -363,32 +372,32 @@ class AnyOrder(RuleBasedStateMachine):
     )
     def attest(self, numbers: tuple[int, ...], tick: int, round: int, result: int, comes_true: bool) -> None:
         for number in numbers:
-            self.hear(attested(number, tick, RESULTS[result], round))
+            self.on_message(attested(number, tick, RESULTS[result], round))
         if comes_true:
             self.come_true(-1, True)
 
     @rule(seconds=st.sampled_from([1, 50, 50, 50, 100]), stop=st.booleans(), holds=st.booleans())
     def work_a_tick(self, seconds: int, stop: bool, holds: bool) -> None:
         """As it should be; then time passes."""
-        tick = 0 if self.session.ticking is None else 1 + max(0, self.time) // samples.INTERVAL_S
+        tick = 0 if self.session.tick_tracker is None else 1 + max(0, self.time) // samples.INTERVAL_S
         self.attest((0, 1, 2), tick, 0, 2 if stop else 0, holds)
         self.pass_time(seconds, 0.2)
 
     @rule(number=st.integers(0, 4), tick=TICKS, code=st.sampled_from([LEFT_OUT, "", "tick_missed"]))
-    def refuse(self, number: int, tick: int, code: str) -> None:
+    def start_reverting(self, number: int, tick: int, code: str) -> None:
         slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick))
-        self.hear(RefusalReceived(samples.refusal(number, code, slot=slot)))
+        self.on_message(RefusalReceived(samples.refusal(number, code, slot=slot)))
 
     @rule(seconds=st.sampled_from([-50, 1, 12, 50, 50, 150]), loop_s=st.sampled_from([0.0, 0.2, 3.0, 20.0]))
     def pass_time(self, seconds: int, loop_s: float) -> None:
         self.now += loop_s
         self.time += seconds
-        self.hear(ClockMoved(ChainTime(samples.STARTED_AT + self.time)))
+        self.on_message(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + self.time)))
 
     @rule(loop_s=st.sampled_from([0.0, 0.2, 3.0, 20.0]))
     def wake(self, loop_s: float) -> None:
         self.now += loop_s
-        self.hear(Woken())
+        self.on_message(TimerFired())
 
     @rule(place=st.integers(0, 10**6), holds=st.booleans())
     def come_true(self, place: int, holds: bool) -> None:
@@ -398,17 +407,17 @@ class AnyOrder(RuleBasedStateMachine):
         match effect:
             case Certify(slot, digest, _, signatures):
                 bad = BadSigners(slot, digest, tuple(signatures)[:1])
-                self.hear(certified(effect) if holds else bad)
+                self.on_message(certified(effect) if holds else bad)
             case SignProposal() | SignSeries():
-                self.hear(signed(effect))
+                self.on_message(signed(effect))
 
     @rule(reason=st.sampled_from([Reason.CHAIN_UNREACHABLE, Reason.TRANSACTION_FAILED]))
     def fail(self, reason: Reason) -> None:
-        self.hear(SubmissionFailed(reason, ""))
+        self.on_message(SubmissionFailed(reason, ""))
 
     @rule()
     def be_mined(self) -> None:
-        self.hear(SubmissionMined())
+        self.on_message(SubmissionMined())
 
     @invariant()
     def it_can_be_shown(self) -> None:
@@ -422,7 +431,7 @@ class AnyOrder(RuleBasedStateMachine):
 
     @invariant()
     def series_are_proposed_of_ticks_that_are_over(self) -> None:
-        ticking = self.session.ticking
+        ticking = self.session.tick_tracker
         for wish in self.series_proposed:
             assert ticking is not None
             assert wish.ticks <= ticking.schedule.ticks

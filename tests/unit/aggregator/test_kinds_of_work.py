@@ -9,8 +9,15 @@ from typing import Any
 
 from structlog.testing import capture_logs
 
-from aggregator.event_dispatcher import Feed
-from aggregator.leader_rotation import DELIVERY, START, Pace, Progress, Turns, WorkState
+from aggregator.event_dispatcher import EventDispatcher
+from aggregator.leader_rotation import (
+    DELIVERY_RETRY_POLICY,
+    SCHEDULE_RETRY_POLICY,
+    LeaderRotation,
+    RetryState,
+    TimingConfig,
+    WorkState,
+)
 from aggregator.work.base import Work
 from hourglass.chain.past_events import AllEvents
 from hourglass.errors import ChainError
@@ -41,7 +48,7 @@ class Receipt:
     """What is due."""
 
     execution: ExecutionId
-    progress: Progress
+    progress: RetryState
 
 
 @dataclass(eq=False, kw_only=True)
@@ -55,13 +62,13 @@ class ReceiptWork(Work[Receipt]):
     def add(self, logged: Any) -> None:
         if isinstance(logged, LoggedEvent) and isinstance(logged.event, WorkflowCompleted):
             which = logged.event.execution_id
-            self.receipts[which] = Receipt(which, Progress(self.now, START))
+            self.receipts[which] = Receipt(which, RetryState(self.now, SCHEDULE_RETRY_POLICY))
 
     def due(self) -> Iterable[Receipt]:
         return self.receipts.values()
 
     def ready_at(self, one: Receipt) -> float:
-        return self.turns.begins_at(one.progress, one.execution)
+        return self.turns.turn_starts_at(one.progress, one.execution)
 
     async def do(self, one: Receipt) -> None:
         self.filed.append(one.execution)
@@ -70,8 +77,8 @@ class ReceiptWork(Work[Receipt]):
 
 async def test_a_kind_of_work_is_a_class_of_thirty_lines() -> None:
     async with memory_network(steps) as network, asyncio.TaskGroup() as group:
-        work = ReceiptWork(turns=Turns(ME, listed=(ME,)))
-        feed = Feed(AllEvents(network.chain), network.chain.start_block, 0.01, followers=[work])
+        work = ReceiptWork(turns=LeaderRotation(ME, allowlist=(ME,)))
+        feed = EventDispatcher(AllEvents(network.chain), network.chain.start_block, 0.01, subscribers=[work])
         tasks = [group.create_task(work.run(group)), group.create_task(feed.run())]
         executions = [await network.execute(b"%d" % number) for number in range(3)]
         for execution in executions:
@@ -92,15 +99,15 @@ class Errand:
     """For somebody."""
 
     whose: str
-    progress: Progress = field(default_factory=lambda: Progress(0.0, DELIVERY))
+    progress: RetryState = field(default_factory=lambda: RetryState(0.0, DELIVERY_RETRY_POLICY))
 
 
 @dataclass(eq=False, kw_only=True)
 class ErrandWork(Work[Errand]):
     """Each takes a minute, unless it fails."""
 
-    at_once = 16
-    for_creators = 4
+    max_concurrency = 16
+    reserved_for_sponsored = 4
 
     errands: list[Errand]
     error: Exception | None = None
@@ -112,7 +119,7 @@ class ErrandWork(Work[Errand]):
     def group_of(self, one: Errand) -> str:
         return one.whose
 
-    def is_strangers(self, one: Errand) -> bool:
+    def is_unsponsored(self, one: Errand) -> bool:
         return one.whose.startswith("stranger")
 
     async def do(self, one: Errand) -> None:
@@ -125,7 +132,7 @@ class ErrandWork(Work[Errand]):
 
 def worked(errands: list[Errand], for_s: float, error: Exception | None = None) -> ErrandWork:
     async def main() -> ErrandWork:
-        work = ErrandWork(turns=Turns(ME), errands=errands, error=error)
+        work = ErrandWork(turns=LeaderRotation(ME), errands=errands, error=error)
         async with asyncio.TaskGroup() as group:
             working = group.create_task(work.run(group))
             await asyncio.sleep(for_s)
@@ -139,11 +146,11 @@ def test_places_go_round_and_creators_find_one_always() -> None:
     many = [Errand(whose) for whose in ("stranger 1", "stranger 2") for _ in range(100)]
     begun = Counter(whose for _, whose in worked(many, 1.0).begun)
     assert begun["stranger 1"] == begun["stranger 2"]
-    assert begun.total() <= ErrandWork.at_once - ErrandWork.for_creators
+    assert begun.total() <= ErrandWork.max_concurrency - ErrandWork.reserved_for_sponsored
     first = [whose for _, whose in worked([*many, Errand("creator")], 1.0).begun]
     assert "creator" in first
     alone = worked([Errand("creator") for _ in range(100)], 1.0)
-    assert len(alone.begun) == ErrandWork.at_once / 2, "half of what is free, should others come"
+    assert len(alone.begun) == ErrandWork.max_concurrency / 2, "half of what is free, should others come"
 
 
 def test_what_fails_is_tried_ever_later_and_stops_nothing_else() -> None:
@@ -152,44 +159,46 @@ def test_what_fails_is_tried_ever_later_and_stops_nothing_else() -> None:
             tried = [at for at, _ in worked([Errand("creator")], 3_600.0, error).begun]
         pauses = [after - before for before, after in pairwise(tried)]
         assert pauses == sorted(pauses)
-        assert (pauses[0], pauses[-1]) == (2.0, DELIVERY.longest_delay_s)
+        assert (pauses[0], pauses[-1]) == (2.0, DELIVERY_RETRY_POLICY.max_local_backoff_s)
         assert logs
 
 
 def test_what_others_refuse_is_given_up_after_a_day() -> None:
-    progress, now = Progress(0.0, DELIVERY), 0.0
+    progress, now = RetryState(0.0, DELIVERY_RETRY_POLICY), 0.0
     while progress.state is not WorkState.GIVEN_UP:
         now = max(now, progress.next_try)
-        progress.refused(now, "busy")
-    assert progress.tries == DELIVERY.most_tries
+        progress.record_rejection(now, "busy")
+    assert progress.tries == DELIVERY_RETRY_POLICY.max_attempts
     assert 20 * 3_600 < now < 30 * 3_600
 
 
 def test_what_fails_only_when_it_costs_is_soon_given_up_but_not_within_minutes() -> None:
-    progress, now = Progress(0.0, DELIVERY), 0.0
-    for _ in range(int(DELIVERY.most_paid)):
+    progress, now = RetryState(0.0, DELIVERY_RETRY_POLICY), 0.0
+    for _ in range(int(DELIVERY_RETRY_POLICY.max_paid_attempts)):
         now = max(now, progress.next_try)
-        progress.refused(now, "busy", is_paid=True)
+        progress.record_rejection(now, "busy", is_paid=True)
     assert progress.state is WorkState.GIVEN_UP
     assert now >= 600, "one that was away for a moment has its last try after that"
 
 
 def test_our_own_trouble_is_no_reason_to_give_up() -> None:
-    progress = Progress(0.0, DELIVERY)
+    progress = RetryState(0.0, DELIVERY_RETRY_POLICY)
     for _ in range(1_000):
-        progress.delayed(progress.next_try, "The daily budget is spent.")
+        progress.record_local_failure(progress.next_try, "The daily budget is spent.")
     assert progress.state is WorkState.DUE
 
 
 def test_each_aggregator_has_a_turn_and_who_is_not_listed_comes_last() -> None:
     which = ExecutionId(bytes(32))
-    turns = [Turns(who, Pace(turn_s=5.0), BOTH) for who in (*BOTH, Address(b"\3" * 20))]
-    begins = [one.begins_at(Progress(100.0, START), which) for one in turns]
+    turns = [LeaderRotation(who, TimingConfig(turn_s=5.0), BOTH) for who in (*BOTH, Address(b"\3" * 20))]
+    begins = [one.turn_starts_at(RetryState(100.0, SCHEDULE_RETRY_POLICY), which) for one in turns]
     assert sorted(begins) == [100.0, 105.0, 110.0]
     assert begins[2] == 110.0
-    assert Turns(ME).begins_at(Progress(0.0, START), which) == float("inf"), "nobody knows the list yet"
-    failed = [Progress(100.0, START) for _ in turns]
+    assert LeaderRotation(ME).turn_starts_at(RetryState(0.0, SCHEDULE_RETRY_POLICY), which) == float("inf"), (
+        "nobody knows the list yet"
+    )
+    failed = [RetryState(100.0, SCHEDULE_RETRY_POLICY) for _ in turns]
     for one in failed:
-        one.refused(200.0, "busy")
-    again = sorted(one.begins_at(progress, which) for one, progress in zip(turns, failed, strict=True))
+        one.record_rejection(200.0, "busy")
+    again = sorted(one.turn_starts_at(progress, which) for one, progress in zip(turns, failed, strict=True))
     assert again == [205.0, 210.0, 215.0], "turns begin again"

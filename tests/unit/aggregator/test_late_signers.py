@@ -8,31 +8,31 @@ import pytest
 import samples
 from ecdsa_cases import ecdsa_table_of
 
-from aggregator.attempt.collection import Agreement, Collection
+from aggregator.attempt.collection import AgreementMode, ResponseCollector
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     Decision,
     Effects,
-    Opened,
     ProofCostRead,
     ReadProofCost,
     RefusalReceived,
+    SessionOpened,
+    TimerFired,
     WakeAfter,
-    Woken,
 )
-from aggregator.attempt.rounds import Rounds
+from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from aggregator.non_signer_proofs import MAX_TABLES, GasCosts, NonSignerProofs
-from aggregator.session_driver import Driver, Edges
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import FeeQuote
-from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
@@ -47,13 +47,13 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PhaseType
 
 GRACE_S = 0.5
-PACE = Pace(grace_s=GRACE_S)
+PACE = TimingConfig(grace_s=GRACE_S)
 LATER = 10.0
 
 
-def terms(table: AnyTable = samples.TABLE, length_s: int = samples.TIMEOUT_S) -> AttemptTerms:
+def terms(table: AnyTable = samples.TABLE, length_s: int = samples.TIMEOUT_S) -> AttemptContext:
     started = replace(samples.STARTED, deadline=ChainTime(samples.STARTED_AT + length_s))
-    return AttemptTerms(
+    return AttemptContext(
         me=samples.AGGREGATORS[0].address,
         slot=samples.OBSERVATION_SLOT,
         started=started,
@@ -69,7 +69,7 @@ def terms(table: AnyTable = samples.TABLE, length_s: int = samples.TIMEOUT_S) ->
 
 def session(**changes: Any) -> PhaseSession:
     made = PhaseSession(terms(**changes), PACE)
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     return made
 
 
@@ -88,13 +88,13 @@ def test_who_is_late_by_less_than_the_grace_is_in_the_certificate() -> None:
 
 def test_the_grace_ends_by_itself() -> None:
     made = session()
-    made.receive(Woken(), LATER)
+    made.receive(TimerFired(), LATER)
     effects: tuple[Any, ...] = ()
     for number in (0, 1, 2):
         effects = made.receive(AttestationReceived(samples.attestation(number, b"result")), LATER)
     (wake,) = [one for one in effects if isinstance(one, WakeAfter)]
     assert wake.seconds == pytest.approx(GRACE_S)
-    (wish,) = [one for one in made.receive(Woken(), LATER + GRACE_S) if isinstance(one, Certify)]
+    (wish,) = [one for one in made.receive(TimerFired(), LATER + GRACE_S) if isinstance(one, Certify)]
     assert len(wish.signatures) == 3
 
 
@@ -110,36 +110,40 @@ def test_nobody_waits_for_those_who_have_said_that_they_will_not_sign() -> None:
 def test_a_short_phase_spends_a_twentieth_of_its_time_at_the_most() -> None:
     made = session(length_s=4)
     assert not any(attest(made, number) for number in (0, 1, 2))
-    (wish,) = [one for one in made.receive(Woken(), LATER + 4 / 20) if isinstance(one, Certify)]
+    (wish,) = [one for one in made.receive(TimerFired(), LATER + 4 / 20) if isinstance(one, Certify)]
     assert len(wish.signatures) == 3
 
 
 def test_an_ecdsa_set_pays_for_each_signer_so_it_waits_for_none() -> None:
     table = ecdsa_table_of(5, [(StakeWeight(1),)], b"\x01" * 32)
-    made = Collection(
+    made = ResponseCollector(
         terms(table),
         PACE,
         samples.OBSERVATION_SLOT,
-        Agreement.HANDLER,
-        Rounds(samples.STARTED_AT, 600),
+        AgreementMode.HANDLER,
+        RoundSchedule(samples.STARTED_AT, 600),
         0.0,
     )
-    assert made._has_waited(Digest(bytes(32)), LATER, samples.STARTED_AT)
+    assert made._is_grace_period_over(Digest(bytes(32)), LATER, samples.STARTED_AT)
 
 
 def test_a_certificate_that_stays_off_the_chain_waits_for_nobody() -> None:
     slot = samples.OBSERVATION_SLOT.at_tick(Tick(1))
     ticking = replace(terms(), phase=samples.continuous())
-    made = Collection(ticking, PACE, slot, Agreement.OBSERVATIONS, Rounds(samples.STARTED_AT, 600), 0.0)
-    assert made._has_waited(Digest(bytes(32)), LATER, samples.STARTED_AT)
+    made = ResponseCollector(
+        ticking, PACE, slot, AgreementMode.OBSERVATIONS, RoundSchedule(samples.STARTED_AT, 600), 0.0
+    )
+    assert made._is_grace_period_over(Digest(bytes(32)), LATER, samples.STARTED_AT)
 
 
 def test_where_any_stake_suffices_there_was_a_moment_already() -> None:
     phase = replace(samples.phase(PhaseType.IMMEDIATE), consensus_threshold=BasisPoints(0))
     made = PhaseSession(replace(terms(), phase=phase), PACE)
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     assert not attest(made, 0)
-    (wish,) = [one for one in made.receive(Woken(), LATER + PACE.gather_any_s) if isinstance(one, Certify)]
+    (wish,) = [
+        one for one in made.receive(TimerFired(), LATER + PACE.gather_any_s) if isinstance(one, Certify)
+    ]
     assert len(wish.signatures) == 1
 
 
@@ -148,19 +152,19 @@ def test_where_any_stake_suffices_there_was_a_moment_already() -> None:
 GWEI = 10**9
 OPERATOR_GAS = 461_000
 """Where a new storage slot costs 110,020 gas."""
-SLOW_BLOCKS = Pace(block_s=12.0)
+SLOW_BLOCKS = TimingConfig(block_s=12.0)
 """As on Ethereum: a turn takes 24 s."""
 MOMENT_S = 0.01
 
 
 def waiting(
-    pace: Pace = SLOW_BLOCKS, length_s: int = 600, left_s: int | None = None, signers: int = 3
+    pace: TimingConfig = SLOW_BLOCKS, length_s: int = 600, left_s: int | None = None, signers: int = 3
 ) -> tuple[PhaseSession, Effects]:
     """A session in which so many of five have signed at `LATER`, and what it did about the last signature."""
     made = PhaseSession(terms(length_s=length_s), pace)
     age_s = 0 if left_s is None else length_s - left_s
-    made.receive(ClockMoved(ChainTime(samples.STARTED_AT + age_s)), LATER)
-    effects = made.receive(Opened(), LATER)
+    made.receive(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + age_s)), LATER)
+    effects = made.receive(SessionOpened(), LATER)
     for number in range(signers):
         effects = made.receive(AttestationReceived(samples.attestation(number, b"result")), LATER)
     return made, effects
@@ -176,8 +180,10 @@ def of(kind: type[Any], effects: Effects) -> list[Any]:
 
 def certifies_after(made: PhaseSession, seconds: float) -> bool:
     """Does it wait for so long, and no longer?"""
-    early = made.receive(Woken(), LATER + seconds - MOMENT_S)
-    return not of(Certify, early) and bool(of(Certify, made.receive(Woken(), LATER + seconds + MOMENT_S)))
+    early = made.receive(TimerFired(), LATER + seconds - MOMENT_S)
+    return not of(Certify, early) and bool(
+        of(Certify, made.receive(TimerFired(), LATER + seconds + MOMENT_S))
+    )
 
 
 @pytest.mark.parametrize(
@@ -217,10 +223,10 @@ def test_the_closer_the_deadline_the_shorter_the_wait(left_s: int, expected_s: f
     ("pace", "left_s"),
     [
         (SLOW_BLOCKS, 24),  # a transaction may take two blocks of 12 s
-        (Pace(), 10),  # each of two aggregators has a turn of 5 s
+        (TimingConfig(), 10),  # each of two aggregators has a turn of 5 s
     ],
 )
-def test_nobody_is_waited_for_when_the_time_left_is_needed(pace: Pace, left_s: int) -> None:
+def test_nobody_is_waited_for_when_the_time_left_is_needed(pace: TimingConfig, left_s: int) -> None:
     made, _ = waiting(pace, left_s=left_s, signers=2)
     assert attest(made, 2)
 
@@ -242,9 +248,9 @@ def test_when_everybody_has_signed_nobody_asks_for_the_price() -> None:
     made, _ = waiting(signers=2)
     effects = made.receive(AttestationReceived(samples.attestation(2, b"result")), LATER)
     assert len(of(ReadProofCost, effects)) == 1
-    assert not of(ReadProofCost, made.receive(Woken(), LATER)), "once is enough"
+    assert not of(ReadProofCost, made.receive(TimerFired(), LATER)), "once is enough"
     refused = PhaseSession(terms(), SLOW_BLOCKS)
-    refused.receive(Opened(), LATER)
+    refused.receive(SessionOpened(), LATER)
     for number in (3, 4):
         refused.receive(RefusalReceived(samples.refusal(number, Reason.HANDLER_FAILED.code)), LATER)
     for number in range(3):
@@ -260,7 +266,7 @@ def test_without_a_price_the_wait_is_half_a_second() -> None:
 
 def test_a_price_that_comes_too_late_changes_nothing() -> None:
     made, _ = waiting()
-    (wish,) = of(Certify, made.receive(Woken(), LATER + 0.5))
+    (wish,) = of(Certify, made.receive(TimerFired(), LATER + 0.5))
     assert not of(Certify, made.receive(costs(50), LATER + 9))
     bad = BadSigners(wish.slot, wish.digest, (samples.OPERATORS[2],))
     assert not of(Certify, made.receive(bad, LATER + 9)), "there is no quorum any more"
@@ -277,7 +283,7 @@ def test_an_operator_that_the_verifier_knows_is_hardly_waited_for() -> None:
 
 
 def test_a_set_number_is_waited_whatever_gas_costs() -> None:
-    made, effects = waiting(Pace(grace_s=2.5, block_s=12.0))
+    made, effects = waiting(TimingConfig(grace_s=2.5, block_s=12.0))
     assert not of(ReadProofCost, effects)
     made.receive(costs(0.001), LATER)
     assert certifies_after(made, 2.5)
@@ -296,8 +302,8 @@ def test_who_was_missing_in_a_certificate_is_proven_under_its_table_alone() -> N
     known, today = NonSignerProofs(), terms()
     timestamp = ReferenceTimestamp(today.started.reference_timestamp + 1)
     tomorrow = replace(today, started=replace(today.started, reference_timestamp=timestamp))
-    known.note_absent(today, decided_by(0, 1, 2, 4))
-    known.note_absent(today, decided_by(0, 1, 2, 3))
+    known.record_proven(today, decided_by(0, 1, 2, 4))
+    known.record_proven(today, decided_by(0, 1, 2, 3))
     assert known.proven(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
     assert known.proven(tomorrow) == frozenset()
 
@@ -306,7 +312,7 @@ def test_what_is_known_of_old_tables_is_forgotten() -> None:
     known, first = NonSignerProofs(), terms()
     for later in range(MAX_TABLES + 1):
         timestamp = ReferenceTimestamp(first.started.reference_timestamp + later)
-        known.note_absent(
+        known.record_proven(
             replace(first, started=replace(first.started, reference_timestamp=timestamp)), decided_by(0, 1, 2)
         )
     assert known.proven(first) == frozenset()
@@ -316,17 +322,17 @@ def test_what_is_known_of_old_tables_is_forgotten() -> None:
 # ── Asking the chain ──────────────────────────────────────────────────────────────────────────────────
 
 
-def asking(fees: Callable[[], Awaitable[FeeQuote]], slot_gas: int = 22_100) -> Driver:
+def asking(fees: Callable[[], Awaitable[FeeQuote]], slot_gas: int = 22_100) -> SessionDriver:
     """A driver that can ask what a missing operator costs. One operator is proven."""
 
     async def costs() -> GasCosts:
         return await fees(), slot_gas
 
     nothing: Any = None
-    known = NonSignerProofs(RecentRead(costs, 10.0))
-    known.note_absent(terms(), decided_by(0, 1, 2, 3))
-    edges = Edges(nothing, nothing, nothing, samples.BACKEND, proofs=known)
-    return Driver(PhaseSession(terms()), edges, StepTimes())
+    known = NonSignerProofs(CachedRead(costs, 10.0))
+    known.record_proven(terms(), decided_by(0, 1, 2, 3))
+    edges = SessionDependencies(nothing, nothing, nothing, samples.BACKEND, proofs=known)
+    return SessionDriver(PhaseSession(terms()), edges, StepTimes())
 
 
 async def test_the_price_of_gas_is_both_fees_together_and_storage_costs_what_the_chain_charges() -> None:

@@ -11,20 +11,20 @@ import pytest
 import samples
 
 from aggregator.account_balance import AccountBalance
-from aggregator.attempt.events import AttestationReceived, Opened, RefusalReceived
+from aggregator.attempt.events import AttestationReceived, RefusalReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.attempt.timings import AnswerTimes, StepTimes
-from aggregator.metrics import ENOUGH, RECENT
-from aggregator.participation import LATELY_S, participation, tables
-from aggregator.phases_at_risk import of_the_moment
+from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.timings import ResponseTimes, StepTimes
+from aggregator.metrics import MIN_PHASE_SAMPLES, PARTICIPATION_WINDOW
+from aggregator.participation import IDLE_AFTER_S, operator_table_metrics, participation_metrics
+from aggregator.phases_at_risk import open_phase_metrics
 from aggregator.status_report import NodeReport
-from aggregator.work.phases import MAX_REMEMBERED, REMEMBERED_S, PhaseWork
+from aggregator.work.phases import CLOSED_SESSION_TTL_S, MAX_CLOSED_SESSIONS, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.monitoring.readiness import ANSWER_S
+from hourglass.monitoring.readiness import CHECK_TIMEOUT_S
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp, StakeWeight
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 BUSY, SELDOM = samples.SET, OperatorSetId(samples.SET.avs, 2)
 LATER = ReferenceTimestamp(samples.TIMESTAMP + 1)
@@ -36,14 +36,14 @@ class Worked:
     """A phase that is over, or is worked."""
 
     session: PhaseSession
-    answers: AnswerTimes = field(init=False)
+    answers: ResponseTimes = field(init=False)
     steps: StepTimes = field(default_factory=StepTimes)
     open_s: float = 0.0
-    over_s: float = 0.0
-    waiting: int = 0
+    closed_for_s: float = 0.0
+    inbox_size: int = 0
 
     def __post_init__(self) -> None:
-        self.answers = AnswerTimes(self.session.terms.table)
+        self.answers = ResponseTimes(self.session.terms.table)
 
 
 def table(of: OperatorSetId = BUSY, members: int = 5, weights: Iterable[int] | None = None) -> OperatorTable:
@@ -61,7 +61,7 @@ def worked(by: OperatorTable, signers: Iterable[int], unable: Iterable[int] | No
         samples.STARTED, operator_set=by.operator_set, reference_timestamp=by.reference_timestamp
     )
     session = PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=samples.AGGREGATORS[0].address,
             slot=samples.OBSERVATION_SLOT,
             started=started,
@@ -75,12 +75,12 @@ def worked(by: OperatorTable, signers: Iterable[int], unable: Iterable[int] | No
             certified=None if unable is None else (),
         )
     )
-    session.receive(Opened(), 0.0)
+    session.receive(SessionOpened(), 0.0)
     made = Worked(session)
     for number in unable or ():
         refusal = samples.refusal(number, "table_unavailable", operator_set=by.operator_set)
         session.receive(RefusalReceived(refusal), 0.0)
-    slot = samples.SLOT if unable is None else samples.OBSERVATION_SLOT.in_round(FIRST_ROUND_AHEAD)
+    slot = samples.SLOT if unable is None else samples.OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
     for number in signers:
         message = replace(
             samples.attestation(number, b"result", slot),
@@ -88,7 +88,7 @@ def worked(by: OperatorTable, signers: Iterable[int], unable: Iterable[int] | No
             reference_timestamp=by.reference_timestamp,
         )
         session.receive(AttestationReceived(message), 0.0)
-        made.answers.heard(AttestationReceived(message), 0.0)
+        made.answers.record(AttestationReceived(message), 0.0)
     return made
 
 
@@ -98,7 +98,7 @@ def told(over: list[Worked]) -> dict[str, dict[str, float]]:
         family.name.removeprefix("hourglass_aggregator_"): {
             next(iter(one.labels.values())): one.value for one in family.samples
         }
-        for family in participation(over)
+        for family in participation_metrics(over)
         if family is not None
     }
 
@@ -106,12 +106,12 @@ def told(over: list[Worked]) -> dict[str, dict[str, float]]:
 def test_who_has_left_its_set_is_not_called_silent() -> None:
     before, after = worked(table(), (0, 1, 2, 3)), worked(table(members=4), (0, 1, 2, 3))
     leaver = str(samples.OPERATORS[4])
-    assert told([before] * ENOUGH)["operator_participation_ratio"][leaver] == 0
-    assert leaver not in told([*[before] * ENOUGH, after])["operator_participation_ratio"]
+    assert told([before] * MIN_PHASE_SAMPLES)["operator_participation_ratio"][leaver] == 0
+    assert leaver not in told([*[before] * MIN_PHASE_SAMPLES, after])["operator_participation_ratio"]
 
 
 def test_who_can_t_sign_ahead_of_a_phase_s_start_is_not_called_silent() -> None:
-    shown = told([worked(table(), (0, 1, 2), unable=(3,))] * ENOUGH)
+    shown = told([worked(table(), (0, 1, 2), unable=(3,))] * MIN_PHASE_SAMPLES)
     ratios = shown["operator_participation_ratio"]
     assert str(samples.OPERATORS[3]) not in ratios
     assert ratios[str(samples.OPERATORS[4])] == 0.0
@@ -127,33 +127,38 @@ def test_one_phase_that_an_operator_has_missed_since_the_node_s_start_says_nothi
 
 
 def test_a_set_that_is_seldom_asked_is_judged_however_busy_another_is() -> None:
-    over = [*[worked(table(SELDOM), (0,))] * ENOUGH, *(worked(table(), EVERYBODY) for _ in range(RECENT))]
+    over = [
+        *[worked(table(SELDOM), (0,))] * MIN_PHASE_SAMPLES,
+        *(worked(table(), EVERYBODY) for _ in range(PARTICIPATION_WINDOW)),
+    ]
     assert told(over)["participating_stake_ratio"] == pytest.approx({str(SELDOM): 0.4, str(BUSY): 1})
 
 
 def test_a_set_full_of_operators_takes_no_room_from_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aggregator.participation.MAX_OPERATORS", 5)
-    over = [worked(table(), EVERYBODY), worked(table(SELDOM, members=4), (0,))] * ENOUGH
+    over = [worked(table(), EVERYBODY), worked(table(SELDOM, members=4), (0,))] * MIN_PHASE_SAMPLES
     assert len(told(over)["operator_participation_ratio"]) == 4
     assert len(told(over)["participating_stake_ratio"]) == 2
 
 
 def test_a_set_without_stake_or_without_columns_keeps_no_number_of_others_back() -> None:
     for weights in ((0,), ()):
-        empty = [worked(table(SELDOM, weights=weights), EVERYBODY) for _ in range(ENOUGH)]
+        empty = [worked(table(SELDOM, weights=weights), EVERYBODY) for _ in range(MIN_PHASE_SAMPLES)]
         assert (
-            told([*empty, *[worked(table(), EVERYBODY)] * ENOUGH])["participating_stake_ratio"][str(BUSY)]
+            told([*empty, *[worked(table(), EVERYBODY)] * MIN_PHASE_SAMPLES])["participating_stake_ratio"][
+                str(BUSY)
+            ]
             == 1
         )
-        assert list(of_the_moment(empty, empty))
+        assert list(open_phase_metrics(empty, empty))
 
 
 def test_tasks_push_no_phase_out_of_what_is_latest() -> None:
     def at(*times: float) -> Any:
-        return SimpleNamespace(remembered={time: SimpleNamespace(closed_at=time) for time in times})
+        return SimpleNamespace(closed_sessions={time: SimpleNamespace(closed_at=time) for time in times})
 
     node = NodeReport(cast(Any, SimpleNamespace(sessions=(at(1.0, 4.0), at(2.0, 3.0)))))
-    assert [driver.closed_at for driver in node.over()] == [1, 2, 3, 4]
+    assert [driver.closed_at for driver in node.closed_attempts()] == [1, 2, 3, 4]
 
 
 def sessions_after(over: Iterable[tuple[OperatorSetId, float]]) -> list[int]:
@@ -162,28 +167,30 @@ def sessions_after(over: Iterable[tuple[OperatorSetId, float]]) -> list[int]:
     sessions = PhaseWork(turns=nothing, source=nothing, edges=nothing)
     for number, (its, over_s) in enumerate(over):
         session = SimpleNamespace(terms=SimpleNamespace(operator_set=its))
-        sessions._remember(cast(Any, number), cast(Any, SimpleNamespace(session=session, over_s=over_s)))
-    return [cast(int, number) for number in sessions.remembered]
+        sessions._remember(
+            cast(Any, number), cast(Any, SimpleNamespace(session=session, closed_for_s=over_s))
+        )
+    return [cast(int, number) for number in sessions.closed_sessions]
 
 
 def test_a_busy_set_pushes_no_other_out_of_memory() -> None:
-    kept = sessions_after([(SELDOM, 9.0), *[(BUSY, 0.0)] * (2 * MAX_REMEMBERED)])
-    assert len(kept) == MAX_REMEMBERED
-    assert kept[:2] == [0, MAX_REMEMBERED + 2]
+    kept = sessions_after([(SELDOM, 9.0), *[(BUSY, 0.0)] * (2 * MAX_CLOSED_SESSIONS)])
+    assert len(kept) == MAX_CLOSED_SESSIONS
+    assert kept[:2] == [0, MAX_CLOSED_SESSIONS + 2]
 
 
 def test_a_set_that_is_asked_no_more_is_forgotten() -> None:
-    assert sessions_after([(SELDOM, REMEMBERED_S + 1), (BUSY, 0.0)]) == [1]
+    assert sessions_after([(SELDOM, CLOSED_SESSION_TTL_S + 1), (BUSY, 0.0)]) == [1]
 
 
 def test_a_table_that_no_phase_needs_any_more_may_go_stale() -> None:
     retired, used = worked(replace(table(SELDOM), max_staleness_s=60), EVERYBODY), worked(table(), EVERYBODY)
-    retired.over_s = 2 * LATELY_S
-    newest, stale = tables([retired, used])
+    retired.closed_for_s = 2 * IDLE_AFTER_S
+    newest, stale = operator_table_metrics([retired, used])
     assert len(newest.samples) == 2
     assert stale.samples == []
-    retired.over_s = LATELY_S / 2
-    assert len(list(tables([retired, used]))[1].samples) == 1
+    retired.closed_for_s = IDLE_AFTER_S / 2
+    assert len(list(operator_table_metrics([retired, used]))[1].samples) == 1
 
 
 def test_an_endpoint_that_never_answers_keeps_no_number_back() -> None:
@@ -197,23 +204,23 @@ def test_an_endpoint_that_never_answers_keeps_no_number_back() -> None:
     async def main() -> float:
         account = SimpleNamespace(address=samples.OPERATORS[0])
         purse = AccountBalance(cast(Any, Silent()), cast(Any, SimpleNamespace(account=account)))
-        await purse.look()
+        await purse.refresh()
         assert purse.balance_wei is None
         return asyncio.get_running_loop().time()
 
-    assert run_simulated(main, 0) <= ANSWER_S
+    assert run_simulated(main, 0) <= CHECK_TIMEOUT_S
 
 
 def test_a_hundred_open_phases_that_are_alike_take_one_look_at_the_past() -> None:
     """With two hundred operators it was three seconds, each time that anybody looked."""
-    over, looks = [worked(table(), EVERYBODY) for _ in range(ENOUGH)], Counter[int]()
+    over, looks = [worked(table(), EVERYBODY) for _ in range(MIN_PHASE_SAMPLES)], Counter[int]()
 
-    class Watched(AnswerTimes):
+    class Watched(ResponseTimes):
         def signing_times(self, opened: float) -> dict[Address, float]:
             looks[id(self)] += 1
             return super().signing_times(opened)
 
     for one in over:
         one.answers = Watched(one.answers.table, one.answers.at)
-    assert list(of_the_moment([worked(table(), ()) for _ in range(100)], over))
-    assert list(looks.values()) == [1] * ENOUGH
+    assert list(open_phase_metrics([worked(table(), ()) for _ in range(100)], over))
+    assert list(looks.values()) == [1] * MIN_PHASE_SAMPLES

@@ -7,12 +7,12 @@ from typing import Any
 import samples
 from account_model import GWEI, AccountModel
 
-from aggregator.attempt.events import ClockMoved, Opened
+from aggregator.attempt.events import ChainTimeAdvanced, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import SESSION, Pace, Progress, Turns
-from aggregator.session_driver import Driver, Edges
+from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.timeouts import TimeoutWork
@@ -21,7 +21,7 @@ from hourglass.chain.port import Block
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Spending
 from hourglass.chain.watcher import HeadAdvanced
-from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 from hourglass.workflow.phases import PhaseType
@@ -39,9 +39,9 @@ def concluded_at(happens: Callable[[AccountModel], None], until_s: int) -> list[
         model: Any = AccountModel(cap_wei=CAP_GWEI * GWEI)
         happens(model)
         nothing: Any = None
-        sender = TransactionSender(model, STRANGER, spending=Spending(max_fee_gwei=CAP_GWEI))
-        edges = Edges(nothing, sender.send, nothing, samples.BACKEND)
-        terms = AttemptTerms(
+        sender = TransactionSender(model, THIRD_PARTY, spending=Spending(max_fee_gwei=CAP_GWEI))
+        edges = SessionDependencies(nothing, sender.send, nothing, samples.BACKEND)
+        terms = AttemptContext(
             me=samples.AGGREGATORS[0].address,
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -53,15 +53,15 @@ def concluded_at(happens: Callable[[AccountModel], None], until_s: int) -> list[
             table=samples.TABLE,
             aggregators=(samples.AGGREGATORS[0].address,),
         )
-        driver = Driver(PhaseSession(terms, Pace(resubmit_s=20.0)), edges, StepTimes())
+        driver = SessionDriver(PhaseSession(terms, TimingConfig(resubmit_s=20.0)), edges, StepTimes())
         late = ChainTime(samples.STARTED.deadline + 1)
         work = OpenWork(samples.OBSERVATION_SLOT, samples.STARTED)
-        attempt = OpenAttempt(work, Progress(0.0, SESSION), driver=driver)
-        turns = Turns(terms.me, listed=terms.aggregators)
+        attempt = OpenAttempt(work, RetryState(0.0, SESSION_RETRY_POLICY), driver=driver)
+        turns = LeaderRotation(terms.me, allowlist=terms.aggregators)
         phases = PhaseWork(turns=turns, source=nothing, edges=edges, attempts={work.slot: attempt})
         timeouts = TimeoutWork(turns=turns, phases=phases, send=edges.send)
-        driver.put(ClockMoved(late))
-        driver.put(Opened())
+        driver.put(ChainTimeAdvanced(late))
+        driver.put(SessionOpened())
         found = []
         async with asyncio.TaskGroup() as group:
             working = [group.create_task(driver.run()), group.create_task(timeouts.run(group))]

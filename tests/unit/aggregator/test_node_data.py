@@ -7,15 +7,15 @@ from typing import Any, cast
 
 from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
-from aggregator.console.node_data import PATIENCE_S, ConsoleData, ConsoleNode
-from aggregator.leader_rotation import Turns
+from aggregator.console.node_data import READ_TIMEOUT_S, ConsoleData, ConsoleNode
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.port import Chain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, WorkflowId
 
-LATENCY_S = 10 * PATIENCE_S
+LATENCY_S = 10 * READ_TIMEOUT_S
 FIRST, SECOND = BlockNumber(1), BlockNumber(2)
 WORKFLOW = WorkflowId(b"\x01" * 32)
 MADE_AT, DEFINED = ChainTime(1_700_000_000), WorkflowDefinition("w", ())
@@ -28,19 +28,19 @@ class SlowChain:
     asked: list[object] = field(default_factory=list)
 
     async def block(self, number: BlockNumber) -> Any:
-        return await self._answer(number)
+        return await self._count_and_delay(number)
 
     async def workflow(self, workflow_id: WorkflowId) -> Any:
-        return await self._answer(workflow_id)
+        return await self._count_and_delay(workflow_id)
 
-    async def _answer(self, question: object) -> Any:
+    async def _count_and_delay(self, question: object) -> Any:
         self.asked.append(question)
         await asyncio.sleep(LATENCY_S)
         return SimpleNamespace(timestamp=MADE_AT, definition=DEFINED)
 
 
 def data_of(chain: SlowChain) -> ConsoleData:
-    source = PhaseSource(cast(Chain, chain), Turns(Address(bytes(20))))
+    source = PhaseSource(cast(Chain, chain), LeaderRotation(Address(bytes(20))))
     return ConsoleData(cast(ConsoleNode, None), source, ChangeSignal(), Approvals(source))
 
 

@@ -5,13 +5,13 @@ from typing import Any
 
 import samples
 
-from aggregator.attempt.events import AttestationReceived, Opened
+from aggregator.attempt.events import AttestationReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from aggregator.non_signer_proofs import NonSignerProofs
-from aggregator.session_driver import Driver, Edges
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.certificate.certification import verify_any
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.errors import ChainError
@@ -20,7 +20,7 @@ from hourglass.workflow.identifiers import BlockNumber, TxHash
 
 SIGNERS, ABSENT = (0, 1, 2), {3, 4}
 ME = samples.AGGREGATORS[0].address
-TERMS = AttemptTerms(
+TERMS = AttemptContext(
     me=ME,
     slot=samples.OBSERVATION_SLOT,
     started=samples.STARTED,
@@ -39,11 +39,11 @@ class Verifier:
 
     def __init__(self, *stored: int) -> None:
         self.stored: set[int] = set(stored)
-        self.asked: list[set[int]] = []
+        self.expected_signers: list[set[int]] = []
         self.is_reachable = True
 
-    async def among(self, _set: Any, _timestamp: Any, indices: Collection[int]) -> frozenset[int]:
-        self.asked.append(set(indices))
+    async def select(self, _set: Any, _timestamp: Any, indices: Collection[int]) -> frozenset[int]:
+        self.expected_signers.append(set(indices))
         if not self.is_reachable:
             raise ChainError(Reason.CHAIN_UNREACHABLE)
         return frozenset(indices) & self.stored
@@ -68,22 +68,22 @@ async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = No
             raise refusal
         return Receipt(TxHash(bytes(32)), BlockNumber(1), True, 0, 0, ())
 
-    edges = Edges(bus, send, nothing, samples.BACKEND, proofs=known)
-    driver = Driver(PhaseSession(TERMS, Pace(grace_s=0.0)), edges, StepTimes())
-    driver.put(Opened())
+    edges = SessionDependencies(bus, send, nothing, samples.BACKEND, proofs=known)
+    driver = SessionDriver(PhaseSession(TERMS, TimingConfig(grace_s=0.0)), edges, StepTimes())
+    driver.put(SessionOpened())
     for number in SIGNERS:
         driver.put(AttestationReceived(samples.attestation(number, b"result")))
     await driver.run()
     certificate: Any = sent[0].certificate
     unproven = {one.operator_index for one in certificate.non_signer_witnesses if not one.operator_info_proof}
-    assert certificate.absent == ABSENT
+    assert certificate.non_signer_indices == ABSENT
     assert verify_any(certificate, samples.TABLE, samples.BACKEND, stored=unproven)
     return unproven
 
 
 async def test_only_whom_the_verifier_has_stored_is_left_unproven_and_it_is_asked_once() -> None:
     verifier = Verifier(3, 4)
-    known = NonSignerProofs(ask_verifier=verifier.among)
+    known = NonSignerProofs(read_stored=verifier.among)
     assert await unproven_after(known) == set(), "nobody was proven before"
     assert await unproven_after(known) == ABSENT
     assert await unproven_after(known) == ABSENT
@@ -92,7 +92,7 @@ async def test_only_whom_the_verifier_has_stored_is_left_unproven_and_it_is_aske
 
 async def test_whom_it_has_not_stored_yet_is_proven_and_asked_about_again() -> None:
     verifier = Verifier(3)
-    known = NonSignerProofs(ask_verifier=verifier.among)
+    known = NonSignerProofs(read_stored=verifier.among)
     await unproven_after(known)
     assert await unproven_after(known) == {3}
     verifier.stored.add(4)
@@ -102,7 +102,7 @@ async def test_whom_it_has_not_stored_yet_is_proven_and_asked_about_again() -> N
 
 async def test_after_a_refusal_it_is_asked_again_since_a_reorg_may_have_taken_everything_back() -> None:
     verifier = Verifier(3, 4)
-    known = NonSignerProofs(ask_verifier=verifier.among)
+    known = NonSignerProofs(read_stored=verifier.among)
     await unproven_after(known)
     refused = ChainError(Reason.CERTIFICATE_REJECTED)
     assert await unproven_after(known, refused) == ABSENT
@@ -112,7 +112,7 @@ async def test_after_a_refusal_it_is_asked_again_since_a_reorg_may_have_taken_ev
 
 async def test_a_chain_that_does_not_answer_costs_the_proofs_and_nothing_else() -> None:
     verifier = Verifier(3, 4)
-    known = NonSignerProofs(ask_verifier=verifier.among)
+    known = NonSignerProofs(read_stored=verifier.among)
     await unproven_after(known)
     verifier.is_reachable = False
     assert await unproven_after(known) == set()

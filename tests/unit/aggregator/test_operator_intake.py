@@ -3,18 +3,18 @@
 import pytest
 
 from aggregator.operator_intake import (
+    BACKLOG_THRESHOLD,
     FREE_BYTES,
-    IGNORED_S,
-    MESSAGE_BYTES,
-    MOST_NAMES,
-    MOST_WAITING,
+    INITIAL_BAN_S,
+    MAX_TRACKED_OPERATORS,
+    MESSAGE_OVERHEAD_BYTES,
     OTHERS,
     OperatorIntake,
 )
 
 MEMBERS = [f"{number:040x}" for number in range(5)]
 LOUD, QUIET = MEMBERS[0], MEMBERS[1]
-MANY = FREE_BYTES // MESSAGE_BYTES + 1
+MANY = FREE_BYTES // MESSAGE_OVERHEAD_BYTES + 1
 
 
 def heard(*senders: str, times: int = MANY, size: int = 1) -> OperatorIntake:
@@ -27,12 +27,16 @@ def heard(*senders: str, times: int = MANY, size: int = 1) -> OperatorIntake:
 
 def test_one_that_holds_up_the_others_is_ignored_for_a_while() -> None:
     intake = heard(LOUD)
-    assert intake.ignored(MEMBERS, MOST_WAITING + 1, 1.0) == {LOUD}
-    assert intake.ignored(MEMBERS, 0, IGNORED_S) == {LOUD}
-    assert not intake.is_calm(0, IGNORED_S)
-    assert intake.ignored(MEMBERS, 0, IGNORED_S + 1.0) == frozenset()
-    assert intake.is_calm(0, IGNORED_S + 1.0)
-    assert (intake.sent[LOUD].messages, intake.sent[LOUD].bytes, intake.sent[LOUD].ignored) == (MANY, MANY, 1)
+    assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD}
+    assert intake.ignored(MEMBERS, 0, INITIAL_BAN_S) == {LOUD}
+    assert not intake.is_uncongested(0, INITIAL_BAN_S)
+    assert intake.ignored(MEMBERS, 0, INITIAL_BAN_S + 1.0) == frozenset()
+    assert intake.is_uncongested(0, INITIAL_BAN_S + 1.0)
+    assert (intake.traffic[LOUD].messages, intake.traffic[LOUD].bytes, intake.traffic[LOUD].ignored) == (
+        MANY,
+        MANY,
+        1,
+    )
 
 
 def test_one_that_goes_on_is_ignored_longer_each_time() -> None:
@@ -40,7 +44,7 @@ def test_one_that_goes_on_is_ignored_longer_each_time() -> None:
     for _ in range(4):
         for _ in range(MANY):
             intake.count(f"attest.0-1.00.0.{LOUD}", 1, now)
-        assert intake.ignored(MEMBERS, MOST_WAITING + 1, now) == {LOUD}
+        assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, now) == {LOUD}
         begun = now
         while intake.ignored(MEMBERS, 0, now):
             now += 10.0
@@ -50,20 +54,20 @@ def test_one_that_goes_on_is_ignored_longer_each_time() -> None:
 
 def test_few_large_messages_are_as_bad_as_many_small_ones() -> None:
     intake = heard(LOUD, times=2, size=FREE_BYTES // 2)
-    assert intake.ignored(MEMBERS, MOST_WAITING + 1, 1.0) == {LOUD}
+    assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD}
 
 
 def test_two_that_send_too_much_do_not_cover_for_each_other() -> None:
-    assert heard(LOUD, QUIET).ignored(MEMBERS, MOST_WAITING + 1, 1.0) == {LOUD, QUIET}
+    assert heard(LOUD, QUIET).ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD, QUIET}
 
 
 @pytest.mark.parametrize(
     ("senders", "members", "waiting"),
     [
-        ([LOUD], MEMBERS, MOST_WAITING),
-        (MEMBERS, MEMBERS, 10 * MOST_WAITING),
-        (MEMBERS[:2], MEMBERS[:2], 10 * MOST_WAITING),
-        ([LOUD], [LOUD], 10 * MOST_WAITING),
+        ([LOUD], MEMBERS, BACKLOG_THRESHOLD),
+        (MEMBERS, MEMBERS, 10 * BACKLOG_THRESHOLD),
+        (MEMBERS[:2], MEMBERS[:2], 10 * BACKLOG_THRESHOLD),
+        ([LOUD], [LOUD], 10 * BACKLOG_THRESHOLD),
     ],
     ids=["nobody waits", "all have much to say", "two have much to say", "there is no other"],
 )
@@ -74,10 +78,10 @@ def test_nobody_else_is_ignored(senders: list[str], members: list[str], waiting:
 def test_what_is_sent_is_forgotten_after_a_while() -> None:
     intake = heard(LOUD, times=MANY - 2)
     intake.count(f"attest.0-1.00.0.{LOUD}", 1, 11.0)
-    assert intake.ignored(MEMBERS, MOST_WAITING + 1, 11.0) == frozenset()
+    assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 11.0) == frozenset()
 
 
 def test_invented_names_take_no_memory() -> None:
-    intake = heard(*(f"{number:040x}" for number in range(2 * MOST_NAMES)), "no address", times=1)
-    assert len(intake.sent) == MOST_NAMES + 1
-    assert intake.sent[OTHERS].messages == MOST_NAMES + 1
+    intake = heard(*(f"{number:040x}" for number in range(2 * MAX_TRACKED_OPERATORS)), "no address", times=1)
+    assert len(intake.traffic) == MAX_TRACKED_OPERATORS + 1
+    assert intake.traffic[OTHERS].messages == MAX_TRACKED_OPERATORS + 1

@@ -4,12 +4,12 @@ from dataclasses import dataclass, field
 
 import samples
 
-from aggregator.attempt.events import AttestationReceived, Opened
+from aggregator.attempt.events import AttestationReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
+from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
 from aggregator.console.formats import OperatorNames
-from aggregator.console.operator_list import OperatorSummary, operators_of
+from aggregator.console.operator_list import OperatorSummary, summarize_operators
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.phases import PhaseType
 
@@ -21,14 +21,14 @@ class Worked:
     """A phase that is over."""
 
     session: PhaseSession
-    answers: AnswerTimes = field(default_factory=lambda: AnswerTimes(samples.TABLE))
+    answers: ResponseTimes = field(default_factory=lambda: ResponseTimes(samples.TABLE))
     steps: StepTimes = field(default_factory=lambda: StepTimes({Step.OPENED: 0.0, Step.ASKED: 0.0}))
 
 
 def worked(phase: PhaseDefinition) -> Worked:
     """The first operator alone has signed it, an hour after it was asked."""
     session = PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=samples.AGGREGATORS[0].address,
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -41,17 +41,17 @@ def worked(phase: PhaseDefinition) -> Worked:
             aggregators=(samples.AGGREGATORS[0].address,),
         )
     )
-    session.receive(Opened(), 0.0)
+    session.receive(SessionOpened(), 0.0)
     made = Worked(session)
     answer = AttestationReceived(samples.attestation(0, b"result"))
     session.receive(answer, ANSWERED_S)
-    made.answers.heard(answer, ANSWERED_S)
+    made.answers.record(answer, ANSWERED_S)
     return made
 
 
 def shown(*over: Worked) -> OperatorSummary:
     """The first operator."""
-    *_, found = operators_of(over, [], OperatorNames({}))
+    *_, found = summarize_operators(over, [], OperatorNames({}))
     (first,) = (one for one in found if one.signed)
     return first
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 import samples
 
-from aggregator.console.formats import CUT_SHORT, EXECUTIONS, PHASES, Icon, state_of
-from aggregator.console.overview import Events, bars_of
+from aggregator.console.formats import EXECUTIONS, INTERRUPTED, PHASES, Icon, phase_display_state
+from aggregator.console.overview import Events, build_gantt_chart
 from hourglass.workflow.events import (
     ExecutionEvent,
     PhaseCompleted,
@@ -52,7 +52,7 @@ def _seen(phase: int, opened_at: float, open_s: float) -> dict[str, Any]:
 def test_each_attempt_has_a_bar_from_its_start_to_its_end() -> None:
     over = PhaseTimedOut(samples.EXECUTION, PhaseIndex(0), Attempt(1), ChainTime(1_060))
     events = _events((0, _started(0)), (5, over), (5, _started(0, attempt=2)))
-    drawn = bars_of(events, TIMES, ChainTime(1_120), [], [Icon.RUNNING])
+    drawn = build_gantt_chart(events, TIMES, ChainTime(1_120), [], [Icon.RUNNING])
     first, second = drawn.bars[0]
     assert (first.x, first.width, first.icon) == (0.0, 0.5, Icon.FAILED)
     assert (second.x, second.width, second.icon) == (0.5, 0.5, Icon.RUNNING)
@@ -62,23 +62,23 @@ def test_each_attempt_has_a_bar_from_its_start_to_its_end() -> None:
 def test_within_a_few_blocks_the_aggregator_s_own_clock_tells() -> None:
     events = _events((0, _started(0)), (0, _started(1)), (0, _completed(0)), (0, _completed(1)))
     shapes, seen = [Icon.DONE] * 2, [_seen(0, 50.0, 0.4), _seen(1, 50.1, 0.1)]
-    drawn = bars_of(events, TIMES, TIMES[BlockNumber(0)], seen, shapes)
+    drawn = build_gantt_chart(events, TIMES, TIMES[BlockNumber(0)], seen, shapes)
     assert drawn.length == "0.4 s"
     assert drawn.bars[1][0].x == pytest.approx(0.25)
     assert drawn.bars[1][0].icon is Icon.DONE
     # It has forgotten one of them: half a picture would mislead.
-    assert bars_of(events, TIMES, TIMES[BlockNumber(0)], seen[:1], shapes).length == "0 s"
+    assert build_gantt_chart(events, TIMES, TIMES[BlockNumber(0)], seen[:1], shapes).length == "0 s"
 
 
 def test_a_phase_that_the_chain_has_yet_to_start_is_drawn_once_it_is_worked() -> None:
     events, seen = _events((0, _started(0))), [_seen(0, 50.0, 0.4), _seen(1, 50.1, 0.3)]
-    drawn = bars_of(events, TIMES, TIMES[BlockNumber(0)], seen, [Icon.RUNNING] * 2)
+    drawn = build_gantt_chart(events, TIMES, TIMES[BlockNumber(0)], seen, [Icon.RUNNING] * 2)
     assert drawn.bars[1][0].x == pytest.approx(0.25)
     assert drawn.bars[1][0].icon is Icon.RUNNING
 
 
 def test_nothing_is_drawn_of_blocks_whose_time_is_not_known() -> None:
-    drawn = bars_of(_events((0, _started(0))), {}, ChainTime(0), [], [Icon.RUNNING])
+    drawn = build_gantt_chart(_events((0, _started(0))), {}, ChainTime(0), [], [Icon.RUNNING])
     assert drawn.bars == {}
 
 
@@ -87,7 +87,7 @@ def test_a_phase_that_was_open_when_its_execution_failed_is_neither_running_nor_
     for event in (BEGUN, _started(0), _started(1), WorkflowFailed(samples.EXECUTION, PhaseIndex(0))):
         execution = apply(execution, event)
     assert execution is not None
-    assert state_of(execution, PhaseIndex(1), ChainTime(1_010)) is CUT_SHORT
+    assert phase_display_state(execution, PhaseIndex(1), ChainTime(1_010)) is INTERRUPTED
 
 
 def test_every_state_has_a_word() -> None:

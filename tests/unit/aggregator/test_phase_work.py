@@ -5,9 +5,9 @@ from typing import Any
 
 import samples
 
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Turns
-from aggregator.session_driver import Edges
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.session_driver import SessionDependencies
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
@@ -19,13 +19,13 @@ class OnePhase:
     """A source with one phase, open or not, about which the endpoint never answers."""
 
     is_open = True
-    openings = 0
+    attempt_starts = 0
 
     def open_work(self, _: ChainTime) -> list[OpenWork]:
         return [OpenWork(samples.OBSERVATION_SLOT, samples.STARTED)] if self.is_open else []
 
-    async def read_terms(self, _: OpenWork) -> AttemptTerms:
-        self.openings += 1
+    async def read_context(self, _: OpenWork) -> AttemptContext:
+        self.attempt_starts += 1
         await asyncio.Event().wait()
         raise AssertionError("unreachable")
 
@@ -33,8 +33,8 @@ class OnePhase:
 async def test_a_phase_that_a_reorg_closes_and_opens_again_is_worked_again() -> None:
     source: Any = OnePhase()
     nothing: Any = None
-    edges = Edges(nothing, nothing, nothing, samples.BACKEND)
-    work = PhaseWork(turns=Turns(samples.OPERATORS[0]), source=source, edges=edges)
+    edges = SessionDependencies(nothing, nothing, nothing, samples.BACKEND)
+    work = PhaseWork(turns=LeaderRotation(samples.OPERATORS[0]), source=source, edges=edges)
     async with asyncio.TaskGroup() as group:
         working = group.create_task(work.run(group))
         for number, is_open in enumerate((True, False, True)):
@@ -43,5 +43,5 @@ async def test_a_phase_that_a_reorg_closes_and_opens_again_is_worked_again() -> 
             work.on_block(HeadAdvanced(block, block.timestamp, 12.0))
             await asyncio.sleep(0.01)
         working.cancel()
-        work.let_go()
-    assert source.openings == 2
+        work.close_all()
+    assert source.attempt_starts == 2

@@ -6,15 +6,15 @@ from typing import Any
 
 from effort import PATIENCE
 
-from aggregator.leader_rotation import LeftToOthers
-from aggregator.metrics import AggregatorMetrics, received
-from aggregator.responses import Answers
+from aggregator.leader_rotation import FailoverTracker
+from aggregator.metrics import AggregatorMetrics, operator_traffic_metrics
+from aggregator.responses import ResponseRouter
 from hourglass.certificate.slots import ContractKind
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.identifiers import Address
 from messages.subjects import STREAMS
-from messages.wire import MAX_ANSWER_BYTES
+from messages.wire import MAX_RESPONSE_BYTES
 
 OPERATOR = Address(b"\xaa" * 20)
 SUBJECT = f"attest.{'11' * 20}-1.{'00' * 32}.0.{OPERATOR.hex()}"
@@ -23,10 +23,10 @@ SUBJECT = f"attest.{'11' * 20}-1.{'00' * 32}.0.{OPERATOR.hex()}"
 async def test_an_answer_that_is_too_long_is_not_read_and_each_operator_s_are_counted() -> None:
     bus = MemoryBus(MemoryHub())
     await bus.ensure_streams(STREAMS)
-    phases: Any = SimpleNamespace(left_to_others=LeftToOthers())
-    answers = Answers(bus, Address(b"\x99" * 20), AggregatorMetrics(), {ContractKind.PHASE: phases})
+    phases: Any = SimpleNamespace(failover=FailoverTracker())
+    answers = ResponseRouter(bus, Address(b"\x99" * 20), AggregatorMetrics(), {ContractKind.PHASE: phases})
     receiving = asyncio.create_task(answers.receive_all())
-    for size in (MAX_ANSWER_BYTES + 1, MAX_ANSWER_BYTES):
+    for size in (MAX_RESPONSE_BYTES + 1, MAX_RESPONSE_BYTES):
         await bus.publish(SUBJECT, bytes(size))
     async with asyncio.timeout(10 * PATIENCE):
         while answers.refused.total() < 2:
@@ -35,12 +35,12 @@ async def test_an_answer_that_is_too_long_is_not_read_and_each_operator_s_are_co
     assert answers.refused == {Reason.OVERSIZED: 1, Reason.MALFORMED: 1}
     counted = {
         (sample.name.removeprefix("hourglass_aggregator_operator_"), sample.labels["operator"]): sample.value
-        for family in received(answers.intake.sent)
+        for family in operator_traffic_metrics(answers.intake.traffic)
         for sample in family.samples
     }
     me = str(OPERATOR)
     assert counted == {
         ("messages_total", me): 2,
-        ("bytes_total", me): 2 * MAX_ANSWER_BYTES + 1,
+        ("bytes_total", me): 2 * MAX_RESPONSE_BYTES + 1,
         ("ignored_total", me): 0,
     }

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from aggregator.console.overview import Events
-from aggregator.console.rendering import rendered
-from aggregator.console.results_over_time import MOST_LISTED, outcomes_of, results_over_time
+from aggregator.console.rendering import render_page
+from aggregator.console.results_over_time import MAX_TABLE_ROWS, phase_outcomes, results_over_time
 from hourglass import Context, Workflow
 from hourglass.workflow.events import PhaseCompleted, PhaseTimedOut
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
@@ -46,11 +46,11 @@ def ended(number: int, result: bytes | None) -> tuple[ExecutionState, Events]:
 def shown(*results: bytes | None) -> str:
     executions = [ended(10 * number, one) for number, one in enumerate(results, 1)]
     outcomes = [
-        outcomes_of(*one, {FIRST: "delivered"} if number == 0 else {})
+        phase_outcomes(*one, {FIRST: "delivered"} if number == 0 else {})
         for number, one in enumerate(executions)
     ]
     found = results_over_time(outcomes, oracle.compile())
-    return rendered("workflow.html", name=oracle.name, phases=found, times={}, **FRAME)
+    return render_page("workflow.html", name=oracle.name, phases=found, times={}, **FRAME)
 
 
 def numbers(values: Sequence[int | None]) -> list[bytes | None]:
@@ -79,6 +79,6 @@ def test_the_same_number_all_the_time_is_a_line_in_the_middle() -> None:
 
 
 def test_the_latest_are_listed_newest_first() -> None:
-    page = shown(*(TEXT.encode(f"value {number}") for number in range(MOST_LISTED + 5)))
-    assert page.index(f"value {MOST_LISTED + 4}") < page.index("value 6")
+    page = shown(*(TEXT.encode(f"value {number}") for number in range(MAX_TABLE_ROWS + 5)))
+    assert page.index(f"value {MAX_TABLE_ROWS + 4}") < page.index("value 6")
     assert "value 4<" not in page

@@ -12,26 +12,26 @@ from aggregator.attempt.events import (
     AttestationReceived,
     ConflictProven,
     ObservationReceived,
-    Opened,
     RefusalReceived,
+    SessionOpened,
     SignProposal,
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.equivocations import Accusations
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.terms import AttemptContext
+from aggregator.equivocations import EvidenceStore
+from aggregator.leader_rotation import TimingConfig
 from aggregator.round_conflicts import MAX_BYTES_PER_OPERATOR, MAX_SUSPECTS, RoundConflicts
 from hourglass.certificate.evidence import Equivocation
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 BEFORE_TABLE = ChainTime(samples.TIMESTAMP - 1)
 ALL_COMMITTED = dict.fromkeys(samples.OPERATORS, BEFORE_TABLE)
-TERMS = AttemptTerms(
+TERMS = AttemptContext(
     me=samples.AGGREGATORS[0].address,
     slot=samples.OBSERVATION_SLOT,
     started=samples.STARTED,
@@ -70,7 +70,7 @@ class Watch:
         return self.kept
 
 
-@pytest.mark.parametrize(("tick", "rounds"), [(0, (FIRST_ROUND_AHEAD, 0)), (3, (1, 2))])
+@pytest.mark.parametrize(("tick", "rounds"), [(0, (FIRST_SPECULATIVE_ROUND, 0)), (3, (1, 2))])
 async def test_conflict_of_a_committed_operator_becomes_evidence_once(
     tick: int, rounds: tuple[int, int]
 ) -> None:
@@ -95,11 +95,11 @@ async def test_operator_without_an_earlier_commitment_is_not_accused(
 
 async def test_honest_signatures_are_not_suspected() -> None:
     watch = Watch()
-    watch.receive(0, b"one", FIRST_ROUND_AHEAD)
+    watch.receive(0, b"one", FIRST_SPECULATIVE_ROUND)
     watch.receive(0, b"one", 0)
     watch.receive(0, b"a later proposal", 1)
     watch.receive(0, b"another tick", 0, tick=1)
-    watch.receive(1, b"another operator", FIRST_ROUND_AHEAD)
+    watch.receive(1, b"another operator", FIRST_SPECULATIVE_ROUND)
     watch.receive(1, b"other inputs", 0, inputs_hash=bytes(32))
     assert (await watch.evidence(), watch.reads) == ([], 0)
 
@@ -108,7 +108,7 @@ async def test_invalid_signature_neither_accuses_nor_hides_a_conflict() -> None:
     watch = Watch()
     watch.receive(0, b"invalid", 0, signature=samples.attestation(1, b"invalid").signature)
     watch.receive(0, b"one", 0)
-    watch.receive(0, b"other", FIRST_ROUND_AHEAD)
+    watch.receive(0, b"other", FIRST_SPECULATIVE_ROUND)
     assert await watch.evidence() == [across_rounds()]
 
 
@@ -118,7 +118,7 @@ async def test_flood_is_bounded_and_hides_no_other_operator() -> None:
     for tick in range(1, 20):
         for round in (0, 1):
             watch.receive(1, bytes([round]) * 8_000, round, tick)
-    watch.receive(0, b"other", FIRST_ROUND_AHEAD)
+    watch.receive(0, b"other", FIRST_SPECULATIVE_ROUND)
     flooder = watch.conflicts.operators[samples.OPERATORS[1]]
     remembered = [signed for results in flooder.by_subject.values() for signed in results]
     assert sum(len(signed.result) for signed in remembered) <= MAX_BYTES_PER_OPERATOR
@@ -128,16 +128,16 @@ async def test_flood_is_bounded_and_hides_no_other_operator() -> None:
 
 
 def test_one_offence_gets_one_file(tmp_path: Path) -> None:
-    accusations = Accusations(tmp_path)
-    for evidence in (across_rounds(), across_rounds((FIRST_ROUND_AHEAD + 1, 0)), equivocation()):
-        accusations.keep(evidence)
+    accusations = EvidenceStore(tmp_path)
+    for evidence in (across_rounds(), across_rounds((FIRST_SPECULATIVE_ROUND + 1, 0)), equivocation()):
+        accusations.add(evidence)
     (file,) = tmp_path.iterdir()
-    assert f"-0+{FIRST_ROUND_AHEAD}-" in file.name
+    assert f"-0+{FIRST_SPECULATIVE_ROUND}-" in file.name
 
 
 def opened() -> PhaseSession:
-    session = PhaseSession(TERMS, Pace(grace_s=0.0))
-    session.receive(Opened(), 0.0)
+    session = PhaseSession(TERMS, TimingConfig(grace_s=0.0))
+    session.receive(SessionOpened(), 0.0)
     return session
 
 

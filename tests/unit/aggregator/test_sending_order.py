@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from aggregator.sending_order import MOST_FOR_STRANGERS, YIELD_S, SendingOrder
+from aggregator.sending_order import MAX_UNSPONSORED_IN_FLIGHT, MAX_YIELD_S, SendingOrder
 from hourglass.chain.calls import Call, CallContract, Receipt
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import RevertedError
@@ -32,21 +32,21 @@ def test_certificates_go_first_but_not_for_ever() -> None:
 
         order = SendingOrder(send)
         async with asyncio.TaskGroup() as group:
-            group.create_task(order.at_once(CallContract(FEED, b"certificate", 3)))
+            group.create_task(order.send_urgent(CallContract(FEED, b"certificate", 3)))
             await asyncio.sleep(0)
-            group.create_task(order.after_certificates(CallContract(FEED, b"delivery")))
+            group.create_task(order.send_deferred(CallContract(FEED, b"delivery")))
         with pytest.raises(RevertedError):
-            await order.at_once(CallContract(FEED, b"refused"))
+            await order.send_urgent(CallContract(FEED, b"refused"))
         async with asyncio.TaskGroup() as group:
-            group.create_task(order.at_once(CallContract(FEED, b"stuck", 100)))
+            group.create_task(order.send_urgent(CallContract(FEED, b"stuck", 100)))
             await asyncio.sleep(0.01)
-            group.create_task(order.after_certificates(CallContract(FEED, b"patient")))
+            group.create_task(order.send_deferred(CallContract(FEED, b"patient")))
         return done
 
     done = run_simulated(main, 1)
     assert [name for name, _ in done] == ["certificate", "delivery", "refused", "patient", "stuck"]
     times = dict(done)
-    assert YIELD_S <= times["patient"] - times["refused"] < 2 * YIELD_S
+    assert MAX_YIELD_S <= times["patient"] - times["refused"] < 2 * MAX_YIELD_S
 
 
 def test_a_flood_of_strangers_waits_for_all_others_and_comes_a_few_at_a_time() -> None:
@@ -70,18 +70,18 @@ def test_a_flood_of_strangers_waits_for_all_others_and_comes_a_few_at_a_time() -
 
         order = SendingOrder(send, cause_of)
         async with asyncio.TaskGroup() as group:
-            group.create_task(order.after_certificates(CallContract(FEED, b"delivery")))
+            group.create_task(order.send_deferred(CallContract(FEED, b"delivery")))
             await asyncio.sleep(0.1)
-            for _ in range(3 * MOST_FOR_STRANGERS):
-                group.create_task(order.at_once(CallContract(FEED, b"free")))
+            for _ in range(3 * MAX_UNSPONSORED_IN_FLIGHT):
+                group.create_task(order.send_urgent(CallContract(FEED, b"free")))
             await asyncio.sleep(0.1)
-            group.create_task(order.at_once(CallContract(FEED, b"certificate")))
+            group.create_task(order.send_urgent(CallContract(FEED, b"certificate")))
         return done, most
 
     done, most = run_simulated(main, 1)
     assert done[:2] == [b"delivery", b"certificate"]
-    assert len(done) == 2 + 3 * MOST_FOR_STRANGERS
-    assert most == MOST_FOR_STRANGERS
+    assert len(done) == 2 + 3 * MAX_UNSPONSORED_IN_FLIGHT
+    assert most == MAX_UNSPONSORED_IN_FLIGHT
 
 
 def test_those_that_wait_go_in_the_order_in_which_they_came() -> None:
@@ -98,10 +98,10 @@ def test_those_that_wait_go_in_the_order_in_which_they_came() -> None:
 
         order = SendingOrder(send)
         async with asyncio.TaskGroup() as group:
-            group.create_task(order.at_once(CallContract(FEED, b"certificate", 1)))
+            group.create_task(order.send_urgent(CallContract(FEED, b"certificate", 1)))
             for number in range(5):
                 await asyncio.sleep(0.03)
-                group.create_task(order.after_certificates(CallContract(FEED, b"%d" % number)))
+                group.create_task(order.send_deferred(CallContract(FEED, b"%d" % number)))
         return done
 
     assert run_simulated(main, 1) == [b"certificate", b"0", b"1", b"2", b"3", b"4"]

@@ -7,30 +7,30 @@ import bn254
 import pytest
 import samples
 
-from aggregator.attempt.collection import Collection
+from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     Effects,
-    NoteProblem,
     ObservationReceived,
-    Opened,
     ProposalSigned,
     PublishRequest,
+    RecordProblem,
     RefusalReceived,
+    SessionOpened,
     SignProposal,
     SignSeries,
     Submit,
+    TimerFired,
     WakeAfter,
-    Woken,
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest
@@ -49,12 +49,12 @@ from messages.types import (
 )
 
 FIRST = samples.AGGREGATORS[0].address
-PACE = Pace(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
+PACE = TimingConfig(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
 
 
 def session(**changes: Any) -> PhaseSession:
     return PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=FIRST,
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -79,7 +79,7 @@ def sent(kind: type[Any], effects: tuple[Any, ...]) -> list[Any]:
 
 
 def clock(made: PhaseSession, after_s: int, now: float = 0.0) -> tuple[Any, ...]:
-    return made.receive(ClockMoved(ChainTime(samples.STARTED_AT + after_s)), now)
+    return made.receive(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + after_s)), now)
 
 
 def tick_slot(tick: int) -> Any:
@@ -104,7 +104,7 @@ def value_of(tick: int, stop: bool = False) -> bytes:
 
 def certified(made: PhaseSession, wish: Certify, now: float = 0.0) -> tuple[Any, ...]:
     certificate = certify(samples.TABLE, wish.message_hash, bn254.points_of(wish.signatures), samples.BACKEND)
-    return made.receive(CertificateHolds(wish.slot, wish.digest, certificate, tuple(wish.signatures)), now)
+    return made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures)), now)
 
 
 def answer(
@@ -120,7 +120,7 @@ def answer(
 
 def test_each_tick_is_asked_for_when_it_is_due_and_not_before() -> None:
     made = session()
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     assert [request.slot.tick for request in sent(PhaseRequest, clock(made, 0))] == [1]
     assert not sent(PhaseRequest, clock(made, samples.INTERVAL_S - 1))
     assert [request.slot.tick for request in sent(PhaseRequest, clock(made, samples.INTERVAL_S))] == [2]
@@ -128,11 +128,11 @@ def test_each_tick_is_asked_for_when_it_is_due_and_not_before() -> None:
 
 def test_a_tick_between_two_blocks_is_asked_for_when_this_node_s_clock_says_so() -> None:
     made, due = session(), samples.STARTED_AT + samples.INTERVAL_S
-    made.receive(ClockMoved(samples.STARTED_AT, samples.STARTED_AT + 1.5), 10.0)
+    made.receive(ChainTimeAdvanced(samples.STARTED_AT, samples.STARTED_AT + 1.5), 10.0)
     answer(made, 1, value_of(1), now=10.2)
-    (wake,) = of(WakeAfter, made.receive(Woken(due - 0.5), 58.0))
+    (wake,) = of(WakeAfter, made.receive(TimerFired(due - 0.5), 58.0))
     assert 0.5 < wake.seconds < 0.51
-    effects = made.receive(Woken(due + 0.01), 58.51)
+    effects = made.receive(TimerFired(due + 0.01), 58.51)
     assert [request.slot.tick for request in sent(PhaseRequest, effects)] == [2]
 
 
@@ -140,11 +140,11 @@ def test_a_tick_that_operators_observe_a_moment_before_this_node_s_clock_is_open
     made, due = session(), samples.STARTED_AT + samples.INTERVAL_S
     clock(made, 0)
     answer(made, 1, value_of(1))
-    made.receive(Woken(due - 1.5), 48.5)
-    assert of(NoteProblem, observe(made, 0, 2, 7, now=48.5))[0].reason is Reason.TICK_NOT_DUE
-    made.receive(Woken(due - 0.5), 49.5)
+    made.receive(TimerFired(due - 1.5), 48.5)
+    assert of(RecordProblem, observe(made, 0, 2, 7, now=48.5))[0].reason is Reason.TICK_NOT_DUE
+    made.receive(TimerFired(due - 0.5), 49.5)
     effects = observe(made, 0, 2, 7, now=49.5)
-    assert not of(NoteProblem, effects)
+    assert not of(RecordProblem, effects)
     (request,) = sent(PhaseRequest, effects)
     assert request.wanted == samples.OPERATORS[1:]
 
@@ -155,12 +155,12 @@ def test_a_later_round_of_a_tick_proposes_what_operators_have_signed_before() ->
     clock(made, 0)
     for number in range(4):
         observe(made, number, 1, 100 + number)
-    (first,) = of(SignProposal, made.receive(Woken(), 0.2))
+    (first,) = of(SignProposal, made.receive(TimerFired(), 0.2))
     about = first.slot, samples.SET, samples.INPUTS, first.observations
     made.receive(ProposalSigned(Proposal(*about, FIRST, b"signature")), 0.2)
     made.receive(AttestationReceived(attestation(0, 1, value_of(1))), 0.3)
     observe(made, 4, 1, 104, now=0.3)
-    (second,) = of(SignProposal, made.receive(Woken(), round_s + 0.1))
+    (second,) = of(SignProposal, made.receive(TimerFired(), round_s + 0.1))
     assert (second.slot.round, second.observations) == (1, first.observations)
 
 
@@ -169,19 +169,19 @@ def test_operators_that_wait_for_a_block_are_asked_again_with_it() -> None:
     made, due = session(), samples.STARTED_AT + samples.INTERVAL_S
     clock(made, 0)
     answer(made, 1, value_of(1))
-    made.receive(Woken(due), 50.0)
+    made.receive(TimerFired(due), 50.0)
     early = Refusal(tick_slot(2), samples.SET, samples.OPERATORS[0], Reason.TICK_NOT_DUE.code, "")
     assert not sent(PhaseRequest, made.receive(RefusalReceived(early), 50.1))
-    effects = made.receive(ClockMoved(ChainTime(due + 4), due + 5.0), 50.2)
+    effects = made.receive(ChainTimeAdvanced(ChainTime(due + 4), due + 5.0), 50.2)
     assert [request.slot.tick for request in sent(PhaseRequest, effects)] == [2]
 
 
 def test_a_tick_can_be_certified_until_a_block_says_that_it_is_over() -> None:
     made, over = session(), samples.STARTED_AT + samples.INTERVAL_S
     clock(made, 0)
-    made.receive(Woken(over + 11.0), 61.0)
-    assert made.ticking is not None
-    assert not made.ticking.given_up
+    made.receive(TimerFired(over + 11.0), 61.0)
+    assert made.tick_tracker is not None
+    assert not made.tick_tracker.abandoned
     assert sent(TickCertificate, answer(made, 1, value_of(1), now=61.1))
 
 
@@ -190,15 +190,17 @@ def test_the_last_tick_is_given_up_without_a_block_so_that_the_series_is_in_time
     clock(made, 11 * samples.INTERVAL_S)
     for tick in range(1, 12):
         answer(made, tick, value_of(tick))
-    assert made.ticking is not None
-    (wish,) = of(SignSeries, made.receive(Woken(float(made.ticking.schedule.over_at)), PACE.recall_s))
+    assert made.tick_tracker is not None
+    (wish,) = of(
+        SignSeries, made.receive(TimerFired(float(made.tick_tracker.schedule.last_window_end)), PACE.recall_s)
+    )
     assert (wish.ticks, len(wish.certified)) == (12, 11)
 
 
 def test_an_alarm_waits_for_no_block_although_a_tick_before_it_was_missed() -> None:
     made = session()
     clock(made, 0)
-    made.receive(Woken(float(samples.STARTED_AT + samples.INTERVAL_S)), PACE.recall_s)
+    made.receive(TimerFired(float(samples.STARTED_AT + samples.INTERVAL_S)), PACE.recall_s)
     (wish,) = of(SignSeries, answer(made, 2, value_of(2, stop=True), now=PACE.recall_s))
     assert [one.tick for one in wish.certified] == [2]
 
@@ -215,7 +217,7 @@ def test_a_tick_is_agreed_on_certified_and_told_to_all() -> None:
     assert certificate.slot == samples.OBSERVATION_SLOT
     assert certificate.certified.tick == 1
     assert are_signed([certificate.certified], samples.SCOPE, samples.BACKEND, bytes(16))
-    assert not of(Submit, made.receive(Woken(), 100.0))
+    assert not of(Submit, made.receive(TimerFired(), 100.0))
 
 
 def test_a_tick_without_a_quorum_is_missed_once_and_said_so() -> None:
@@ -223,14 +225,14 @@ def test_a_tick_without_a_quorum_is_missed_once_and_said_so() -> None:
     clock(made, 0)
     made.receive(AttestationReceived(attestation(4, 1, value_of(1))), 0.0)
     effects = clock(made, samples.INTERVAL_S, now=PACE.recall_s)
-    missed = [note for note in of(NoteProblem, effects) if note.reason is Reason.TICK_MISSED]
+    missed = [note for note in of(RecordProblem, effects) if note.reason is Reason.TICK_MISSED]
     assert len(missed) == 1
-    assert {note.operator for note in of(NoteProblem, effects) if note.reason is Reason.NO_ANSWER} == set(
+    assert {note.operator for note in of(RecordProblem, effects) if note.reason is Reason.NO_ANSWER} == set(
         samples.OPERATORS[:4]
     )
     assert not [
         note
-        for note in of(NoteProblem, clock(made, samples.INTERVAL_S + 1, 6.0))
+        for note in of(RecordProblem, clock(made, samples.INTERVAL_S + 1, 6.0))
         if note.reason is Reason.TICK_MISSED
     ]
 
@@ -255,7 +257,7 @@ def test_the_whole_series_is_proposed_signed_and_submitted_once() -> None:
     (certify_,) = of(Certify, effects)
     (submit,) = of(Submit, certified(made, certify_, 12.1))
     assert submit.result == b"series"
-    assert not of(Submit, made.receive(Woken(), 20.0))
+    assert not of(Submit, made.receive(TimerFired(), 20.0))
 
 
 def test_an_early_stop_ends_the_series_with_its_tick() -> None:
@@ -275,26 +277,26 @@ def test_made_anew_in_the_middle_it_asks_for_every_tick_again_and_goes_on_at_the
     for tick in (1, 2, 4):
         answer(made, tick, value_of(tick), now=50.5)
     # Tick 3 had no quorum when it was due; nobody's journal knows of it.
-    made.receive(Woken(), 52.0)
-    assert made.ticking is not None
-    assert not made.ticking.given_up
-    made.receive(Woken(), 50.0 + PACE.recall_s)
-    assert made.ticking.given_up == {3}
-    assert sorted(made.ticking.certified) == [1, 2, 4]
+    made.receive(TimerFired(), 52.0)
+    assert made.tick_tracker is not None
+    assert not made.tick_tracker.abandoned
+    made.receive(TimerFired(), 50.0 + PACE.recall_s)
+    assert made.tick_tracker.abandoned == {3}
+    assert sorted(made.tick_tracker.certified) == [1, 2, 4]
     assert 5 in made.collections
 
 
 def test_an_answer_about_one_tick_costs_no_look_at_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     """A hundred operators answer for 168 ticks at once when a node has restarted, and it has seconds to take it in."""
-    made, sweep, looked = session(), Collection.sweep, list[int]()
+    made, sweep, looked = session(), ResponseCollector.reconcile, list[int]()
 
-    def counted(self: Collection, *arguments: Any) -> Effects:
+    def counted(self: ResponseCollector, *arguments: Any) -> Effects:
         looked.append(self.slot.tick)
         return sweep(self, *arguments)
 
     clock(made, 11 * samples.INTERVAL_S + 3, now=50.0)
     assert len(made.collections) == 12
-    monkeypatch.setattr(Collection, "sweep", counted)
+    monkeypatch.setattr(ResponseCollector, "reconcile", counted)
     observe(made, 0, 3, 7, now=50.0)
     made.receive(AttestationReceived(attestation(0, 4, value_of(4))), 50.0)
     made.receive(RefusalReceived(samples.refusal(0, Reason.TICK_MISSED.code, slot=tick_slot(5))), 50.0)
@@ -307,7 +309,7 @@ def test_the_series_waits_for_ticks_that_may_still_be_recalled() -> None:
     clock(made, over, now=50.0)
     effects = answer(made, 12, value_of(12), now=50.0)
     assert not of(SignSeries, effects)
-    (wish,) = of(SignSeries, made.receive(Woken(), 50.0 + PACE.recall_s))
+    (wish,) = of(SignSeries, made.receive(TimerFired(), 50.0 + PACE.recall_s))
     assert [one.tick for one in wish.certified] == [12]
 
 
@@ -318,7 +320,7 @@ def test_bad_signers_of_a_tick_are_dropped_and_the_tick_goes_on_without_them() -
         effects = made.receive(AttestationReceived(attestation(number, 1, value_of(1))), 0.0)
     (wish,) = of(Certify, effects)
     effects = made.receive(BadSigners(wish.slot, wish.digest, (samples.OPERATORS[2],)), 0.0)
-    assert of(NoteProblem, effects)[0].reason is Reason.INVALID_SIGNATURE
+    assert of(RecordProblem, effects)[0].reason is Reason.INVALID_SIGNATURE
     effects = made.receive(AttestationReceived(attestation(3, 1, value_of(1))), 0.0)
     assert sent(TickCertificate, certified(made, of(Certify, effects)[0]))
 
@@ -327,7 +329,7 @@ def test_bytes_that_are_no_tick_s_value_never_count() -> None:
     made = session()
     clock(made, 0)
     effects = made.receive(AttestationReceived(attestation(0, 1, b"\x07rubbish")), 0.0)
-    assert of(NoteProblem, effects)[0].reason is Reason.WRONG_SERIES
+    assert of(RecordProblem, effects)[0].reason is Reason.WRONG_SERIES
 
 
 def test_an_answer_for_a_tick_that_is_not_being_worked_says_why() -> None:
@@ -335,7 +337,7 @@ def test_an_answer_for_a_tick_that_is_not_being_worked_says_why() -> None:
     clock(made, samples.INTERVAL_S * 3)
     for tick, reason in ((9, Reason.TICK_NOT_DUE), (0, Reason.SERIES_NOT_OVER)):
         effects = made.receive(AttestationReceived(attestation(0, tick, value_of(1))), 0.0)
-        assert of(NoteProblem, effects)[0].reason is reason
+        assert of(RecordProblem, effects)[0].reason is reason
 
 
 def test_without_a_threshold_everybody_has_a_moment_before_one_answer_decides() -> None:
@@ -344,14 +346,14 @@ def test_without_a_threshold_everybody_has_a_moment_before_one_answer_decides() 
     assert not of(Certify, made.receive(AttestationReceived(attestation(4, 1, value_of(9))), 0.0))
     for number in (0, 1):
         made.receive(AttestationReceived(attestation(number, 1, value_of(1))), 0.2)
-    (wish,) = of(Certify, made.receive(Woken(), PACE.gather_any_s))
+    (wish,) = of(Certify, made.receive(TimerFired(), PACE.gather_any_s))
     assert set(wish.signatures) == {samples.OPERATORS[0], samples.OPERATORS[1]}
 
 
 def test_a_phase_that_waits_for_its_trigger_asks_nobody_and_ends_at_its_deadline() -> None:
     made = session()
     made.terms = replace(made.terms, started=replace(samples.STARTED, waiting=True))
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     assert not of(PublishRequest, clock(made, 1))
     assert clock(made, samples.TIMEOUT_S + 1) == (), "nobody was asked, so nobody was silent"
 
@@ -379,7 +381,7 @@ def test_of_ticks_that_were_over_before_a_node_asked_it_says_nothing_about_anybo
     made = session()
     clock(made, 2 * samples.INTERVAL_S, now=50.0)
     answer(made, 1, value_of(1), now=50.5)
-    made.receive(Woken(), 50.0 + PACE.recall_s)
+    made.receive(TimerFired(), 50.0 + PACE.recall_s)
     known = snapshot(made)["ticks"]["known"]  # type: ignore[index]
     assert [(one["tick"], one["missed"], one["answers"]) for one in known] == [
         (1, False, None),

@@ -9,34 +9,34 @@ import pytest
 import samples
 from ecdsa_cases import ecdsa_table_of
 
-from aggregator.attempt.collection import Collection
+from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
-    NoteProblem,
+    ChainTimeAdvanced,
     ObservationReceived,
-    Opened,
     ProposalSigned,
     PublishRequest,
+    RecordProblem,
     RefusalReceived,
-    ResultArrived,
+    ResultDelivered,
+    SessionOpened,
     SignProposal,
     SubmissionFailed,
     SubmissionMined,
     Submit,
+    TimerFired,
     WakeAfter,
-    Woken,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer, round_patience_s, submission_order
+from hourglass.workflow.aggregator_order import proposer, round_timeout_s, submission_order
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -57,18 +57,18 @@ from messages.types import PhaseRequest, Proposal
 ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)
 FIRST = submission_order(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index)[0]
 SECOND = next(one for one in ADDRESSES if one != FIRST)
-PACE = Pace(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, resubmit_s=3.0)
+PACE = TimingConfig(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, resubmit_s=3.0)
 
 
 def session(
     phase_type: PhaseType = PhaseType.IMMEDIATE,
     me: Address = FIRST,
     opened: bool = True,
-    pace: Pace = PACE,
+    pace: TimingConfig = PACE,
     **changes: Any,
 ) -> PhaseSession:
     made = PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=me,
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -83,11 +83,11 @@ def session(
         pace,
     )
     if opened:
-        made.receive(Opened(), 0.0)
+        made.receive(SessionOpened(), 0.0)
     return made
 
 
-def whole(of_session: PhaseSession) -> Collection:
+def whole(of_session: PhaseSession) -> ResponseCollector:
     return of_session.collections[Tick(0)]
 
 
@@ -103,9 +103,9 @@ def observe(to: PhaseSession, number: int, value: int, now: float = 0.0, **chang
     return to.receive(ObservationReceived(samples.observation_message(number, value, **changes)), now)
 
 
-def certified(wish: Certify) -> CertificateHolds:
+def certified(wish: Certify) -> CertificateVerified:
     certificate = certify(samples.TABLE, wish.message_hash, bn254.points_of(wish.signatures), samples.BACKEND)
-    return CertificateHolds(wish.slot, wish.digest, certificate, tuple(wish.signatures))
+    return CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures))
 
 
 def decided(made: PhaseSession, now: float = 0.0) -> tuple[Any, ...]:
@@ -116,7 +116,7 @@ def decided(made: PhaseSession, now: float = 0.0) -> tuple[Any, ...]:
 
 
 def test_opening_asks_everybody_with_the_inputs() -> None:
-    effects = session(opened=False).receive(Opened(), 0.0)
+    effects = session(opened=False).receive(SessionOpened(), 0.0)
     (published,) = of(PublishRequest, effects)
     assert isinstance(published.message, PhaseRequest)
     assert published.message.payload == samples.PAYLOAD
@@ -149,7 +149,7 @@ def test_bad_signers_are_dropped_named_and_done_without() -> None:
     attest(made, 1, signature=bad)
     (wish,) = of(Certify, attest(made, 2))
     effects = made.receive(BadSigners(wish.slot, wish.digest, (samples.OPERATORS[1],)), 0.0)
-    assert of(NoteProblem, effects)[0] == NoteProblem(samples.OPERATORS[1], Reason.INVALID_SIGNATURE)
+    assert of(RecordProblem, effects)[0] == RecordProblem(samples.OPERATORS[1], Reason.INVALID_SIGNATURE)
     assert not of(Certify, effects)
     (again,) = of(Certify, attest(made, 3))
     assert set(again.signatures) == {samples.OPERATORS[n] for n in (0, 2, 3)}
@@ -184,8 +184,8 @@ def test_two_who_send_bad_signatures_by_turns_keep_no_quorum_from_its_certificat
 def test_competing_digests_are_kept_apart_and_the_loser_is_named() -> None:
     made = session()
     attest(made, 4, b"wrong")
-    notes = of(NoteProblem, decided(made))
-    assert notes == [NoteProblem(samples.OPERATORS[4], Reason.OUTVOTED)]
+    notes = of(RecordProblem, decided(made))
+    assert notes == [RecordProblem(samples.OPERATORS[4], Reason.OUTVOTED)]
     assert len(whole(made).tally.digests) == 2
 
 
@@ -193,8 +193,8 @@ def test_what_comes_after_the_decision_is_late_or_outvoted_and_changes_nothing()
     made = session()
     decided(made)
     before = made.decision
-    assert of(NoteProblem, attest(made, 3))[0].reason is Reason.LATE
-    assert of(NoteProblem, attest(made, 4, b"wrong"))[0].reason is Reason.OUTVOTED
+    assert of(RecordProblem, attest(made, 3))[0].reason is Reason.LATE
+    assert of(RecordProblem, attest(made, 4, b"wrong"))[0].reason is Reason.OUTVOTED
     assert made.decision == before
 
 
@@ -221,7 +221,7 @@ def test_a_bad_attestation_is_refused_with_its_own_reason_and_stops_nothing(
     made = session()
     message = replace(samples.attestation(3, b"result"), **changes)
     effects = made.receive(AttestationReceived(message), 0.0)
-    assert of(NoteProblem, effects)[0].reason is reason
+    assert of(RecordProblem, effects)[0].reason is reason
     assert of(Submit, decided(made))
 
 
@@ -235,13 +235,15 @@ def test_the_same_attestation_twice_counts_once() -> None:
 def test_two_digests_by_one_operator_in_one_slot_are_a_conflict() -> None:
     made = session()
     attest(made, 0, b"a")
-    assert of(NoteProblem, attest(made, 0, b"b"))[0] == NoteProblem(samples.OPERATORS[0], Reason.CONFLICTING)
-    assert whole(made).objections[samples.OPERATORS[0]] is Reason.CONFLICTING
+    assert of(RecordProblem, attest(made, 0, b"b"))[0] == RecordProblem(
+        samples.OPERATORS[0], Reason.CONFLICTING
+    )
+    assert whole(made).rejections[samples.OPERATORS[0]] is Reason.CONFLICTING
 
 
 def test_an_operator_cannot_fill_the_memory() -> None:
     made = session()
-    notes = [of(NoteProblem, attest(made, 0, b"%d" % n)) for n in range(20)]
+    notes = [of(RecordProblem, attest(made, 0, b"%d" % n)) for n in range(20)]
     assert notes[-1][0].reason is Reason.FLOODING
     assert len(whole(made).tally.digests) == 2
 
@@ -249,10 +251,10 @@ def test_an_operator_cannot_fill_the_memory() -> None:
 def test_refusals_are_remembered_until_an_answer_comes() -> None:
     made = session()
     (note,) = made.receive(RefusalReceived(samples.refusal(3, "handler_failed")), 0.0)
-    assert note == NoteProblem(samples.OPERATORS[3], Reason.HANDLER_FAILED)
-    assert whole(made).objections[samples.OPERATORS[3]] is Reason.HANDLER_FAILED
+    assert note == RecordProblem(samples.OPERATORS[3], Reason.HANDLER_FAILED)
+    assert whole(made).rejections[samples.OPERATORS[3]] is Reason.HANDLER_FAILED
     attest(made, 3)
-    assert samples.OPERATORS[3] not in whole(made).objections
+    assert samples.OPERATORS[3] not in whole(made).rejections
 
 
 @pytest.mark.parametrize(
@@ -266,28 +268,28 @@ def test_why_an_operator_failed_is_not_forgotten_when_something_else_happens_to_
     made = session()
     made.receive(RefusalReceived(samples.refusal(3, "handler_failed")), 0.0)
     assert made.receive(RefusalReceived(samples.refusal(3, code)), 1.0) == ()
-    assert whole(made).objections[samples.OPERATORS[3]] is Reason.HANDLER_FAILED
+    assert whole(made).rejections[samples.OPERATORS[3]] is Reason.HANDLER_FAILED
 
 
 def test_of_two_failures_of_the_author_s_code_the_latest_counts_and_one_more_than_what_kept_it_back() -> None:
     made = session()
     for code in ("handler_timed_out", "handler_failed", "handler_wrong_type"):
         made.receive(RefusalReceived(samples.refusal(3, code)), 0.0)
-        assert whole(made).objections[samples.OPERATORS[3]].code == code
+        assert whole(made).rejections[samples.OPERATORS[3]].code == code
 
 
 def test_a_refusal_for_a_reason_of_a_later_release_is_not_lost() -> None:
     made = session()
     (note,) = made.receive(RefusalReceived(samples.refusal(3, "moon_phase", detail="waxing")), 0.0)
-    assert note == NoteProblem(samples.OPERATORS[3], Reason.UNKNOWN_MESSAGE, "waxing")
+    assert note == RecordProblem(samples.OPERATORS[3], Reason.UNKNOWN_MESSAGE, "waxing")
 
 
 def test_those_who_are_missing_are_asked_again_and_nobody_else() -> None:
     made = session()
     attest(made, 0)
-    (wake,) = of(WakeAfter, session(opened=False).receive(Opened(), 0.0))
+    (wake,) = of(WakeAfter, session(opened=False).receive(SessionOpened(), 0.0))
     assert wake.seconds == PACE.solicit_s
-    (published,) = of(PublishRequest, made.receive(Woken(), PACE.solicit_s))
+    (published,) = of(PublishRequest, made.receive(TimerFired(), PACE.solicit_s))
     assert published.message.wanted == samples.OPERATORS[1:]
 
 
@@ -295,10 +297,10 @@ def test_a_phase_that_waits_for_a_delivery_is_asked_for_at_once_when_a_result_ar
     pace = replace(PACE, solicit_s=0.5)
     made = session(PhaseType.CONDITIONAL, pace=pace, trigger_condition=encode(delivered(0)))
     assert made.terms.awaits_delivery
-    assert not of(PublishRequest, made.receive(Woken(), 1.0))
-    assert of(PublishRequest, made.receive(ResultArrived(), 1.0))
+    assert not of(PublishRequest, made.receive(TimerFired(), 1.0))
+    assert of(PublishRequest, made.receive(ResultDelivered(), 1.0))
     moments = [step / 2 for step in range(3, 18)]
-    asked = [now for now in moments if of(PublishRequest, made.receive(Woken(), now))]
+    asked = [now for now in moments if of(PublishRequest, made.receive(TimerFired(), now))]
     assert asked == [1.5, 2.5, 4.5, 6.5, 8.5], "soon again, then as seldom as before"
 
 
@@ -306,9 +308,9 @@ def test_the_second_aggregator_waits_its_turn() -> None:
     made = session(me=SECOND)
     effects = decided(made, now=1.0)
     assert not of(Submit, effects)
-    (wake,) = of(WakeAfter, made.receive(Woken(), PACE.solicit_s))
+    (wake,) = of(WakeAfter, made.receive(TimerFired(), PACE.solicit_s))
     assert PACE.solicit_s + wake.seconds == 1.0 + PACE.turn_s
-    assert of(Submit, made.receive(Woken(), 1.0 + PACE.turn_s))
+    assert of(Submit, made.receive(TimerFired(), 1.0 + PACE.turn_s))
 
 
 @pytest.mark.parametrize(
@@ -328,10 +330,10 @@ def test_a_result_is_contested_once_another_aggregator_may_have_submitted_it(
 ) -> None:
     made = session(me=me)
     made.terms = replace(made.terms, aggregators=aggregators)
-    made.receive(ClockMoved(ChainTime(samples.STARTED_AT + chain_s)), 0.0)
-    effects = decided(made, now) + made.receive(Woken(), now + PACE.turn_s)
+    made.receive(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + chain_s)), 0.0)
+    effects = decided(made, now) + made.receive(TimerFired(), now + PACE.turn_s)
     effects += made.receive(SubmissionFailed(Reason.CHAIN_UNREACHABLE, ""), now + 10.0)
-    effects += made.receive(Woken(), now + 10.0 + PACE.resubmit_s)
+    effects += made.receive(TimerFired(), now + 10.0 + PACE.resubmit_s)
     assert [one.is_contested for one in of(Submit, effects)] == is_contested
 
 
@@ -341,10 +343,10 @@ def test_a_turn_lasts_until_its_transaction_is_mined_if_there_is_time_for_everyb
 ) -> None:
     """Of two aggregators on a chain with a block every 12 s."""
     made = session(me=SECOND, pace=replace(PACE, block_s=12.0))
-    made.receive(ClockMoved(ChainTime(samples.DEADLINE - left_s)), 0.0)
+    made.receive(ChainTimeAdvanced(ChainTime(samples.DEADLINE - left_s)), 0.0)
     assert not of(Submit, decided(made))
-    assert not of(Submit, made.receive(Woken(), turn_s - 0.1))
-    assert of(Submit, made.receive(Woken(), turn_s))
+    assert not of(Submit, made.receive(TimerFired(), turn_s - 0.1))
+    assert of(Submit, made.receive(TimerFired(), turn_s))
 
 
 def test_a_submission_that_failed_is_repeated_after_a_while() -> None:
@@ -352,7 +354,7 @@ def test_a_submission_that_failed_is_repeated_after_a_while() -> None:
     decided(made)
     effects = made.receive(SubmissionFailed(Reason.CHAIN_UNREACHABLE, ""), 1.0)
     assert not of(Submit, effects)
-    assert of(Submit, made.receive(Woken(), 1.0 + PACE.resubmit_s))
+    assert of(Submit, made.receive(TimerFired(), 1.0 + PACE.resubmit_s))
 
 
 def test_what_reverts_again_and_again_though_a_simulation_takes_it_is_paid_for_ever_more_seldom() -> None:
@@ -363,7 +365,7 @@ def test_what_reverts_again_and_again_though_a_simulation_takes_it_is_paid_for_e
             sent += 1
             effects = made.receive(SubmissionFailed(Reason.TRANSACTION_REVERTED, ""), float(second))
         else:
-            effects = made.receive(Woken(), float(second))
+            effects = made.receive(TimerFired(), float(second))
     assert 8 <= sent <= 12
 
 
@@ -379,7 +381,7 @@ def test_a_certificate_that_costs_too_much_is_made_anew_with_those_who_have_sign
     assert set(wish.signatures) == {samples.OPERATORS[n] for n in range(4)}
     assert not of(Certify, made.receive(SubmissionFailed(Reason.CALL_REFUSED, ""), 4.0)), "one at a time"
     made.receive(certified(wish), 4.1)
-    (submitted,) = of(Submit, made.receive(Woken(), 4.0 + PACE.resubmit_s))
+    (submitted,) = of(Submit, made.receive(TimerFired(), 4.0 + PACE.resubmit_s))
     assert len(submitted.certificate.non_signer_witnesses) == 1
     assert not of(Certify, made.receive(SubmissionFailed(Reason.CALL_REFUSED, ""), 9.0)), "nobody is new"
 
@@ -396,7 +398,7 @@ def test_while_a_certificate_takes_too_much_gas_absent_operators_are_asked_again
     (wish,) = of(Certify, effects)
     assert not of(PublishRequest, effects), "first it tries with those who have signed"
     made.receive(certified(wish), 4.1)
-    (submitted,) = of(Submit, made.receive(Woken(), 4.0 + PACE.resubmit_s))
+    (submitted,) = of(Submit, made.receive(TimerFired(), 4.0 + PACE.resubmit_s))
     assert len(submitted.certificate.non_signer_witnesses) == 1
 
 
@@ -405,7 +407,7 @@ def test_an_invalid_certificate_is_not_made_cheaper() -> None:
     decided(made)
     attest(made, 3, now=2.0)
     effects = made.receive(SubmissionFailed(Reason.CERTIFICATE_REJECTED, ""), 4.0)
-    assert [one.reason for one in of(NoteProblem, effects)] == [Reason.CERTIFICATE_REJECTED]
+    assert [one.reason for one in of(RecordProblem, effects)] == [Reason.CERTIFICATE_REJECTED]
     assert not of(Certify, effects)
     assert not of(PublishRequest, effects)
 
@@ -427,7 +429,7 @@ def test_a_bad_signature_that_came_late_spoils_no_decision() -> None:
     attest(made, 3, now=2.0)
     (wish,) = of(Certify, made.receive(SubmissionFailed(Reason.CALL_REFUSED, ""), 4.0))
     made.receive(BadSigners(wish.slot, wish.digest, (samples.OPERATORS[3],)), 4.1)
-    (submitted,) = of(Submit, made.receive(Woken(), 4.0 + PACE.resubmit_s))
+    (submitted,) = of(Submit, made.receive(TimerFired(), 4.0 + PACE.resubmit_s))
     assert len(submitted.certificate.non_signer_witnesses) == 2
     assert not of(Certify, made.receive(SubmissionFailed(Reason.CALL_REFUSED, ""), 9.0))
 
@@ -449,7 +451,7 @@ def test_an_ecdsa_certificate_that_costs_too_much_is_made_anew_with_no_more_sign
     made = PhaseSession(
         replace(opened, table=table, phase=replace(opened.phase, consensus_threshold=BasisPoints(0))), PACE
     )
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     effects: tuple[Any, ...] = ()
     for operator in table.operators:
         answer = samples.attestation(0, b"result", operator=operator.address, signature=bytes(65))
@@ -457,16 +459,16 @@ def test_an_ecdsa_certificate_that_costs_too_much_is_made_anew_with_no_more_sign
     (wish,) = of(Certify, effects)
     assert len(wish.signatures) == 8
 
-    def outcome(wish: Certify) -> CertificateHolds:
+    def outcome(wish: Certify) -> CertificateVerified:
         signatures = {who: one for who, one in wish.signatures.items() if isinstance(one, bytes)}
         certificate = certify_ecdsa(table, wish.message_hash, signatures)
-        return CertificateHolds(wish.slot, wish.digest, certificate, tuple(wish.signatures))
+        return CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures))
 
     made.receive(outcome(wish), 0.2)
     (wish,) = of(Certify, made.receive(SubmissionFailed(Reason.CALL_REFUSED, ""), 4.0))
     assert len(wish.signatures) == 1
     made.receive(outcome(wish), 4.1)
-    (submitted,) = of(Submit, made.receive(Woken(), 4.0 + PACE.resubmit_s))
+    (submitted,) = of(Submit, made.receive(TimerFired(), 4.0 + PACE.resubmit_s))
     assert len(submitted.certificate.signatures) == 65
     assert not of(Certify, made.receive(SubmissionFailed(Reason.CALL_REFUSED, ""), 9.0)), "it takes as many"
 
@@ -478,23 +480,23 @@ def test_a_submission_that_a_reorg_takes_out_before_anybody_saw_it_is_sent_again
     (wish,) = of(Certify, effects)
     assert of(Submit, made.receive(certified(wish), 0.0))
     made.receive(SubmissionMined(), 1.0)
-    assert not of(Submit, made.receive(Woken(), 1.0 + PACE.resubmit_s - 0.1))
-    assert of(Submit, made.receive(Woken(), 1.0 + PACE.resubmit_s))
-    assert not of(Submit, made.receive(Woken(), 100.0)), "one at a time"
+    assert not of(Submit, made.receive(TimerFired(), 1.0 + PACE.resubmit_s - 0.1))
+    assert of(Submit, made.receive(TimerFired(), 1.0 + PACE.resubmit_s))
+    assert not of(Submit, made.receive(TimerFired(), 100.0)), "one at a time"
 
 
 def test_after_the_deadline_the_silent_are_named_once() -> None:
     made = session()
     attest(made, 1)
-    effects = made.receive(ClockMoved(ChainTime(samples.DEADLINE + 1)), 3.0)
-    silent = {note.operator for note in of(NoteProblem, effects) if note.reason is Reason.NO_ANSWER}
+    effects = made.receive(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)), 3.0)
+    silent = {note.operator for note in of(RecordProblem, effects) if note.reason is Reason.NO_ANSWER}
     assert silent == {samples.OPERATORS[n] for n in (0, 2, 3, 4)}
-    assert made.receive(Woken(), 100.0) == ()
+    assert made.receive(TimerFired(), 100.0) == ()
 
 
 def test_the_deadline_itself_still_counts() -> None:
     made = session()
-    assert not of(NoteProblem, made.receive(ClockMoved(samples.DEADLINE), 3.0))
+    assert not of(RecordProblem, made.receive(ChainTimeAdvanced(samples.DEADLINE), 3.0))
 
 
 # ── COORDINATION ──────────────────────────────────────────────────────────────────────────────────────
@@ -511,7 +513,7 @@ def test_a_quorum_of_observations_is_proposed_by_the_round_s_own_aggregator() ->
         assert not of(SignProposal, observe(made, number, 100 + number))
     effects = observe(made, 2, 102)
     assert not of(SignProposal, effects), "the last ones have a moment to arrive"
-    (wish,) = of(SignProposal, made.receive(Woken(), PACE.gather_s))
+    (wish,) = of(SignProposal, made.receive(TimerFired(), PACE.gather_s))
     assert {one.operator for one in wish.observations} == set(samples.OPERATORS[:3])
     assert list(wish.observations) == sorted(wish.observations, key=lambda one: one.operator)
 
@@ -535,7 +537,7 @@ def test_another_aggregator_does_not_propose_before_its_round() -> None:
         for r in range(1, 9)
         if proposer(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(r)) == other
     )
-    (wish,) = of(SignProposal, made.receive(Woken(), 15.0 * later))
+    (wish,) = of(SignProposal, made.receive(TimerFired(), 15.0 * later))
     assert wish.slot.round == later
 
 
@@ -553,7 +555,7 @@ def test_a_proposal_is_sent_again_with_every_solicitation_of_its_round() -> None
     (wish,) = of(SignProposal, effects)
     sent = Proposal(wish.slot, samples.SET, samples.INPUTS, wish.observations, FIRST, b"")
     assert made.receive(ProposalSigned(sent), 0.0) == (PublishRequest(sent),)
-    assert PublishRequest(sent) in made.receive(Woken(), PACE.solicit_s)
+    assert PublishRequest(sent) in made.receive(TimerFired(), PACE.solicit_s)
 
 
 def test_a_phase_that_is_proposed_anew_for_days_remembers_its_latest_proposal_alone() -> None:
@@ -561,7 +563,7 @@ def test_a_phase_that_is_proposed_anew_for_days_remembers_its_latest_proposal_al
     for number in range(5):
         observe(made, number, 100)
     for round in range(1, 100):
-        for wish in of(SignProposal, made.receive(Woken(), 30.0 * round)):
+        for wish in of(SignProposal, made.receive(TimerFired(), 30.0 * round)):
             sent = Proposal(wish.slot, samples.SET, samples.INPUTS, wish.observations, FIRST, signature)
             made.receive(ProposalSigned(sent), 30.0 * round)
     held = [one for one in gc.get_objects() if type(one) is Proposal and one.signature == signature]
@@ -587,15 +589,15 @@ def test_a_phase_that_is_proposed_anew_for_days_remembers_its_latest_proposal_al
 def test_a_bad_observation_is_refused_with_its_own_reason(changes: dict[str, Any], reason: Reason) -> None:
     made = proposing_session()
     effects = observe(made, 3, 5, **changes)
-    assert of(NoteProblem, effects)[0].reason is reason
+    assert of(RecordProblem, effects)[0].reason is reason
     assert not whole(made).observations
 
 
 def test_two_different_observations_by_one_operator_are_a_conflict_and_the_first_stands() -> None:
     made = proposing_session()
     observe(made, 0, 1)
-    assert of(NoteProblem, observe(made, 0, 2))[0].reason is Reason.CONFLICTING
-    assert of(NoteProblem, observe(made, 0, 1))[0].reason is Reason.DUPLICATE
+    assert of(RecordProblem, observe(made, 0, 2))[0].reason is Reason.CONFLICTING
+    assert of(RecordProblem, observe(made, 0, 1))[0].reason is Reason.DUPLICATE
     assert whole(made).observations[samples.OPERATORS[0]].value == (1).to_bytes(32, "big")
 
 
@@ -612,18 +614,18 @@ def test_where_half_of_the_stake_suffices_two_fifths_that_lie_keep_nobody_from_p
     attest(made, 0, b"anything")
     for number in range(1, 5):
         observe(made, number, 100)
-    assert of(SignProposal, made.receive(Woken(), PACE.gather_s))
+    assert of(SignProposal, made.receive(TimerFired(), PACE.gather_s))
 
 
 def test_an_attestation_of_a_far_round_is_refused() -> None:
     made = proposing_session()
     far = samples.OBSERVATION_SLOT.in_round(Round(9))
-    assert of(NoteProblem, attest(made, 0, b"v", slot=far))[0].reason is Reason.WRONG_ROUND
+    assert of(RecordProblem, attest(made, 0, b"v", slot=far))[0].reason is Reason.WRONG_ROUND
 
 
 def test_many_lost_rounds_do_not_keep_a_later_one_from_its_quorum() -> None:
     made = proposing_session()
-    patience = round_patience_s(samples.TIMEOUT_S)
+    patience = round_timeout_s(samples.TIMEOUT_S)
     for round in range(20):
         slot = samples.OBSERVATION_SLOT.in_round(Round(round))
         for number in (0, 1):
@@ -640,8 +642,8 @@ def test_the_same_value_in_another_round_is_late_and_not_outvoted() -> None:
         attest(made, number, b"v")
     (wish,) = of(Certify, attest(made, 2, b"v"))
     made.receive(certified(wish), 0.0)
-    assert of(NoteProblem, attest(made, 3, b"v", slot=later))[0].reason is Reason.LATE
-    assert of(NoteProblem, attest(made, 4, b"w", slot=later))[0].reason is Reason.OUTVOTED
+    assert of(RecordProblem, attest(made, 3, b"v", slot=later))[0].reason is Reason.LATE
+    assert of(RecordProblem, attest(made, 4, b"w", slot=later))[0].reason is Reason.OUTVOTED
 
 
 def test_a_sum_that_fails_with_nobody_to_blame_waits_for_another_signer() -> None:

@@ -8,38 +8,38 @@ import samples
 from agent.signer.signer import Signer
 from aggregator.attempt.events import (
     AttestationReceived,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
+    ChainTimeAdvanced,
     ObservationReceived,
-    Opened,
     PublishRequest,
+    PublishStreamValue,
+    SessionOpened,
     SignProposal,
     SignSeries,
-    TellValue,
-    Woken,
+    TimerFired,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
-from aggregator.leader_rotation import Pace
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
-from hourglass.workflow.streams import END_S, KEPT_TICKS, StreamValue
+from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamValue
 from messages.types import PhaseRequest
 
 FIRST = samples.AGGREGATORS[0].address
-PACE = Pace(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
+PACE = TimingConfig(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
 LENGTH_S = samples.DEADLINE - samples.STARTED_AT
-TICKS = LENGTH_S - END_S
-MOST_OPEN = KEPT_TICKS + 1
+TICKS = LENGTH_S - FINAL_MARGIN_S
+MOST_OPEN = RETAINED_TICKS + 1
 
 
 def session(aggregators: tuple[Any, ...] = (FIRST,), **changes: Any) -> PhaseSession:
     made = PhaseSession(
-        AttemptTerms(
+        AttemptContext(
             me=FIRST,
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
@@ -54,13 +54,13 @@ def session(aggregators: tuple[Any, ...] = (FIRST,), **changes: Any) -> PhaseSes
         ),
         PACE,
     )
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     return made
 
 
 def at(made: PhaseSession, after_s: int) -> tuple[Any, ...]:
     now = ChainTime(samples.STARTED_AT + after_s)
-    return made.receive(ClockMoved(now, float(now)), float(after_s))
+    return made.receive(ChainTimeAdvanced(now, float(now)), float(after_s))
 
 
 def of(kind: type[Any], effects: tuple[Any, ...]) -> list[Any]:
@@ -86,12 +86,12 @@ def certified(made: PhaseSession, effects: tuple[Any, ...], now: float) -> tuple
     wish = of(Certify, effects)[0]
     made_of = bn254.points_of(wish.signatures)
     certificate = certify(samples.TABLE, wish.message_hash, made_of, samples.BACKEND)
-    return made.receive(CertificateHolds(wish.slot, wish.digest, certificate, tuple(wish.signatures)), now)
+    return made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures)), now)
 
 
 def test_a_stranger_s_stream_is_not_worked() -> None:
     made = session(is_declined=True)
-    (note,) = made.receive(Opened(), 0.0)
+    (note,) = made.receive(SessionOpened(), 0.0)
     assert note.reason is Reason.STREAM_DECLINED
     assert not any(at(made, after_s) for after_s in range(50))
 
@@ -99,7 +99,7 @@ def test_a_stranger_s_stream_is_not_worked() -> None:
 def test_each_value_is_told_with_its_certificate() -> None:
     made = session()
     assert asked(at(made, 0)) == [1]
-    (told,) = of(TellValue, certified(made, attested(made, 1, 0.1), 0.1))
+    (told,) = of(PublishStreamValue, certified(made, attested(made, 1, 0.1), 0.1))
     assert told.decision.slot.tick == 1
     assert StreamValue.decode(told.decision.result).time == samples.STARTED_AT
 
@@ -108,7 +108,7 @@ def test_late_signatures_are_waited_for_a_moment_since_each_saves_readers_gas() 
     made = session()
     at(made, 0)
     assert not of(Certify, attested(made, 1, 0.1, signers=4))
-    effects = made.receive(Woken(samples.STARTED_AT + 0.21), 0.21)
+    effects = made.receive(TimerFired(samples.STARTED_AT + 0.21), 0.21)
     assert len(of(Certify, effects)[0].signatures) == 4
 
 
@@ -118,16 +118,22 @@ def test_nothing_grows_with_the_ticks() -> None:
         at(made, after_s)
         if after_s % 50 == 0:
             certified(made, attested(made, after_s + 1, after_s + 0.1), after_s + 0.1)
-    ticking = made.ticking
+    ticking = made.tick_tracker
     assert ticking is not None
-    for kept in (made.collections, ticking.certified, ticking.answers, ticking.given_up, made._recalled):
+    for kept in (
+        made.collections,
+        ticking.certified,
+        ticking.answers,
+        ticking.abandoned,
+        made._recovered_ticks,
+    ):
         assert len(kept) <= MOST_OPEN
 
 
 def test_after_a_restart_it_asks_for_the_latest_ticks_only() -> None:
     made = session()
     ticks = asked(at(made, 400))
-    assert ticks == list(range(401 - KEPT_TICKS + 1, 402))
+    assert ticks == list(range(401 - RETAINED_TICKS + 1, 402))
 
 
 def test_the_end_is_proposed_with_the_latest_value_however_old() -> None:
@@ -138,7 +144,7 @@ def test_the_end_is_proposed_with_the_latest_value_however_old() -> None:
     for after_s in range(51, LENGTH_S + 1):
         wishes += of(SignSeries, at(made, after_s))
     for wait_s in range(1, 10):
-        wishes += of(SignSeries, made.receive(Woken(float(samples.DEADLINE)), float(LENGTH_S + wait_s)))
+        wishes += of(SignSeries, made.receive(TimerFired(float(samples.DEADLINE)), float(LENGTH_S + wait_s)))
     assert wishes
     assert wishes[0].ticks == TICKS
     assert [one.tick for one in wishes[0].certified] == [51]
@@ -163,7 +169,7 @@ def observed_in_the_other_s_turn() -> tuple[PhaseSession, int]:
 
 
 def woken(made: PhaseSession, after_s: float) -> list[Any]:
-    return of(SignProposal, made.receive(Woken(samples.STARTED_AT + after_s), after_s))
+    return of(SignProposal, made.receive(TimerFired(samples.STARTED_AT + after_s), after_s))
 
 
 def test_it_steps_in_within_the_tick_if_the_proposer_is_down() -> None:

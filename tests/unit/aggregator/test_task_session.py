@@ -14,22 +14,22 @@ from structlog.testing import capture_logs
 
 from aggregator.attempt.events import (
     AttestationReceived,
-    CertificateHolds,
+    CertificateVerified,
     Certify,
-    ClockMoved,
-    NoteProblem,
-    Opened,
+    ChainTimeAdvanced,
     PublishRequest,
+    RecordProblem,
     RefusalReceived,
+    SessionOpened,
     SubmissionFailed,
     Submit,
-    Woken,
+    TimerFired,
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
 from aggregator.config import AggregatorConfig
-from aggregator.leader_rotation import Pace
-from aggregator.session_driver import Driver, Edges
+from aggregator.leader_rotation import TimingConfig
+from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import task_message_hash
@@ -55,7 +55,7 @@ class SilentBus:
 
 
 def session() -> PhaseSession:
-    return PhaseSession(task_samples.terms(FIRST), Pace(grace_s=0.0))
+    return PhaseSession(task_samples.terms(FIRST), TimingConfig(grace_s=0.0))
 
 
 def of(kind: type[Any], effects: tuple[Any, ...]) -> list[Any]:
@@ -70,7 +70,7 @@ def attest(to: PhaseSession, number: int, result: bytes = b"result") -> tuple[An
 
 
 def decided(made: PhaseSession) -> tuple[Any, ...]:
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     effects: tuple[Any, ...] = ()
     for number in (0, 1, 2):
         effects = attest(made, number)
@@ -78,11 +78,11 @@ def decided(made: PhaseSession) -> tuple[Any, ...]:
     assert wish.message_hash == task_message_hash(task_samples.TASK_HASH, b"result")
     points = bn254.points_of(wish.signatures)
     certificate = certify(samples.TABLE, wish.message_hash, points, samples.BACKEND)
-    return made.receive(CertificateHolds(wish.slot, wish.digest, certificate, tuple(wish.signatures)), 0.0)
+    return made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures)), 0.0)
 
 
 def test_everybody_is_asked_with_the_payload_as_it_is() -> None:
-    (publish,) = of(PublishRequest, session().receive(Opened(), 0.0))
+    (publish,) = of(PublishRequest, session().receive(SessionOpened(), 0.0))
     assert publish.message.slot.kind is ContractKind.TASK
     assert publish.message.payload == task_samples.PAYLOAD
     assert publish.message.dependency_results == ()
@@ -102,7 +102,7 @@ def test_a_hook_that_wants_more_signers_than_the_mailbox_gets_all_there_are_also
     opened = replace(
         task_samples.terms(FIRST), table=table, phase=definition_of(task_samples.task(threshold=None))
     )
-    made = PhaseSession(opened, Pace(gather_any_s=1.0))
+    made = PhaseSession(opened, TimingConfig(gather_any_s=1.0))
 
     def answered(number: int, now: float) -> tuple[Any, ...]:
         answer = samples.attestation(
@@ -119,13 +119,13 @@ def test_a_hook_that_wants_more_signers_than_the_mailbox_gets_all_there_are_also
         (wish,) = of(Certify, effects)
         signatures = {who: one for who, one in wish.signatures.items() if isinstance(one, bytes)}
         certificate = certify_ecdsa(table, wish.message_hash, signatures)
-        made.receive(CertificateHolds(wish.slot, wish.digest, certificate, tuple(signatures)), now)
+        made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(signatures)), now)
         return set(signatures)
 
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     answered(0, 0.1)
     answered(1, 0.1)
-    assert len(certify_as_wished(made.receive(Woken(), 2.0), 2.0)) == 2
+    assert len(certify_as_wished(made.receive(TimerFired(), 2.0), 2.0)) == 2
     refused = made.receive(SubmissionFailed(reason, ""), 3.0)
     if of(Certify, refused):
         certify_as_wished(refused, 3.0)
@@ -148,7 +148,7 @@ async def test_the_submission_goes_to_the_mailbox() -> None:
     made = session()
     (submit,) = of(Submit, decided(made))
     nothing: Any = None
-    driver = Driver(made, Edges(nothing, send, nothing, samples.BACKEND), StepTimes())
+    driver = SessionDriver(made, SessionDependencies(nothing, send, nothing, samples.BACKEND), StepTimes())
     with pytest.raises(Sent):
         await driver._perform(submit)
     (call,) = sent
@@ -160,7 +160,7 @@ async def test_the_submission_goes_to_the_mailbox() -> None:
 
 def test_an_expired_task_is_reported_with_who_was_silent_and_nothing_is_sent() -> None:
     made = session()
-    made.receive(Opened(), 0.0)
+    made.receive(SessionOpened(), 0.0)
     attest(made, 0)
     made.receive(
         RefusalReceived(
@@ -168,23 +168,25 @@ def test_an_expired_task_is_reported_with_who_was_silent_and_nothing_is_sent() -
         ),
         0.0,
     )
-    effects = made.receive(ClockMoved(ChainTime(samples.DEADLINE + 1)), 9.0)
-    assert len(of(NoteProblem, effects)) == len(effects)
-    notes = {(note.operator, note.reason) for note in of(NoteProblem, effects)}
+    effects = made.receive(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)), 9.0)
+    assert len(of(RecordProblem, effects)) == len(effects)
+    notes = {(note.operator, note.reason) for note in of(RecordProblem, effects)}
     assert notes == {
         (None, Reason.TASK_EXPIRED),
         *((samples.OPERATORS[number], Reason.NO_ANSWER) for number in (2, 3, 4)),
     }
-    assert made.receive(Woken(), 100.0) == ()
+    assert made.receive(TimerFired(), 100.0) == ()
 
 
 async def test_what_is_said_as_a_session_closes_is_heard() -> None:
     bus: Any = SilentBus()
     nothing: Any = None
-    driver = Driver(session(), Edges(bus, nothing, nothing, samples.BACKEND), StepTimes())
+    driver = SessionDriver(
+        session(), SessionDependencies(bus, nothing, nothing, samples.BACKEND), StepTimes()
+    )
     with capture_logs() as heard:
-        driver.put(Opened())
-        driver.put(ClockMoved(ChainTime(samples.DEADLINE + 1)))
+        driver.put(SessionOpened())
+        driver.put(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)))
         driver.close()
         await driver.run()
     reasons = [one["reason"] for one in heard]
@@ -201,7 +203,7 @@ async def test_who_answers_while_a_transaction_is_seen_through_is_late_and_not_s
 
     bus: Any = SilentBus()
     nothing: Any = None
-    edges = Edges(bus, send, nothing, samples.BACKEND)
+    edges = SessionDependencies(bus, send, nothing, samples.BACKEND)
     made, sessions = session(), PhaseWork(turns=nothing, source=nothing, edges=edges)
 
     def answer(number: int) -> None:
@@ -210,8 +212,8 @@ async def test_who_answers_while_a_transaction_is_seen_through_is_late_and_not_s
         )
         assert sessions.route(AttestationReceived(said), task_samples.OBSERVATION_SLOT) is None
 
-    driver = sessions.drivers[task_samples.OBSERVATION_SLOT] = Driver(made, edges, StepTimes())
-    driver.put(Opened())
+    driver = sessions.drivers[task_samples.OBSERVATION_SLOT] = SessionDriver(made, edges, StepTimes())
+    driver.put(SessionOpened())
     working = asyncio.create_task(driver.run())
     for number in range(3):
         answer(number)
@@ -227,8 +229,8 @@ async def test_who_answers_while_a_transaction_is_seen_through_is_late_and_not_s
 
 def test_a_deadline_itself_is_still_in_time() -> None:
     made = session()
-    made.receive(Opened(), 0.0)
-    assert not of(NoteProblem, made.receive(ClockMoved(samples.DEADLINE), 9.0))
+    made.receive(SessionOpened(), 0.0)
+    assert not of(RecordProblem, made.receive(ChainTimeAdvanced(samples.DEADLINE), 9.0))
 
 
 def test_tasks_are_served_only_where_a_mailbox_is_named() -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import samples
 
-from aggregator.leader_rotation import SESSION, Pace, Progress, Turns
+from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.timeouts import TimeoutWork
@@ -38,8 +38,8 @@ def told(me: Any, late_s: int, for_s: float, reverts: bool = False) -> list[tupl
 
     async def main() -> None:
         nothing: Any = None
-        turns = Turns(me, Pace(block_s=BLOCK_S), LISTED)
-        attempt = OpenAttempt(OpenWork(SLOT, samples.STARTED), Progress(0.0, SESSION))
+        turns = LeaderRotation(me, TimingConfig(block_s=BLOCK_S), LISTED)
+        attempt = OpenAttempt(OpenWork(SLOT, samples.STARTED), RetryState(0.0, SESSION_RETRY_POLICY))
         phases = PhaseWork(turns=turns, source=nothing, edges=nothing, attempts={SLOT: attempt})
         work = TimeoutWork(turns=turns, phases=phases, send=send)
         now = ChainTime(samples.DEADLINE + late_s)

@@ -3,15 +3,18 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aggregator.console.attempt_view import compared, distance
-from hourglass.records.result_text import read
+from aggregator.console.attempt_view import format_difference, highlight_difference
+from hourglass.records.result_text import decode_for_display
 from hourglass.workflow.value_codecs import INT
 
 
 @given(st.text(max_size=100), st.text(max_size=100))
 def test_pieces_make_up_the_value_and_name_what_differs(one: str, other: str) -> None:
-    mine, yours = read(one.encode("utf-8", "replace")), read(other.encode("utf-8", "replace"))
-    pieces = compared(mine, yours)
+    mine, yours = (
+        decode_for_display(one.encode("utf-8", "replace")),
+        decode_for_display(other.encode("utf-8", "replace")),
+    )
+    pieces = highlight_difference(mine, yours)
     assert "".join(piece.text for piece in pieces) == mine.text
     if mine.text == yours.text:
         assert not any(piece.differs for piece in pieces)
@@ -21,13 +24,16 @@ def test_pieces_make_up_the_value_and_name_what_differs(one: str, other: str) ->
 
 def test_long_values_that_differ_far_behind_do_not_look_the_same() -> None:
     one, other = (b"\xff" * 4_000 + end + b"\xff" * 4_000 for end in (b"\x01", b"\x02"))
-    before, differs, after = compared(read(other), read(one))
+    before, differs, after = highlight_difference(decode_for_display(other), decode_for_display(one))
     assert (differs.text, differs.differs) == ("2", True)
     assert before.text == "…" + "f" * 99 + "0"
     assert after.text == "f" * 100 + "…"
 
 
 def test_numbers_are_compared_as_numbers() -> None:
-    assert distance(read(INT.encode(4_998)), read(INT.encode(5_001))) == "−3 (−0.06 %)"
-    assert distance(read(INT.encode(5)), read(INT.encode(0))) == "+5"
-    assert distance(read(INT.encode(5)), read(b"five")) == ""
+    assert (
+        format_difference(decode_for_display(INT.encode(4_998)), decode_for_display(INT.encode(5_001)))
+        == "−3 (−0.06 %)"
+    )
+    assert format_difference(decode_for_display(INT.encode(5)), decode_for_display(INT.encode(0))) == "+5"
+    assert format_difference(decode_for_display(INT.encode(5)), decode_for_display(b"five")) == ""

@@ -15,7 +15,7 @@ from hourglass.bls.curve import (
     G1Point,
     G2Point,
     hash_to_g1,
-    plain_square_root,
+    python_square_root,
 )
 from hourglass.bls.mcl import MclBackend
 from hourglass.bls.mcl_library import square_root
@@ -39,7 +39,7 @@ def test_both_sign_alike(scalar: int, digest: bytes) -> None:
 
 @given(st.integers(0, FIELD_MODULUS - 1))
 def test_both_find_the_same_square_root(number: int) -> None:
-    assert square_root(number) == plain_square_root(number)
+    assert square_root(number) == python_square_root(number)
 
 
 @settings(max_examples=400)

@@ -62,12 +62,12 @@ def test_servers_are_started_anew_for_accounts_that_they_have_not_had_and_not_fo
         sites = tuple(Leaf(Server((f"{name}.example.org",), name=name), ()) for name in names)
         return Topology(PLACE.servers, sites)
 
-    assert not write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a")).relinked
-    assert not write(tmp_path, agent(ALICE), agent(BOB), aggregator(), place=with_sites("a")).relinked
-    assert write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a", "b")).relinked
+    assert not write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a")).needs_restart
+    assert not write(tmp_path, agent(ALICE), agent(BOB), aggregator(), place=with_sites("a")).needs_restart
+    assert write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a", "b")).needs_restart
     users = tmp_path / "users.conf"
     users.write_text(users.read_text().replace("GUESTS", "EARLIER"))
-    assert write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a", "b")).relinked
+    assert write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a", "b")).needs_restart
 
 
 def test_a_key_of_the_node_s_own_is_taken_and_remembered_and_no_seed_of_it_is_here(tmp_path: Path) -> None:
@@ -157,10 +157,10 @@ def test_a_certificate_that_cannot_be_made_anew_is_not_passed_over_in_silence(
 def test_who_has_to_leave_at_once_does_not_wait_for_the_authority_s_key(tmp_path: Path) -> None:
     write(tmp_path, agent(ALICE), agent(BOB))
     (tmp_path / "authority.key").unlink()
-    assert write(tmp_path, agent(ALICE), agent(BOB)).ending == ()
+    assert write(tmp_path, agent(ALICE), agent(BOB)).expiring_certificates == ()
     changes = write(tmp_path, agent(ALICE), now=NOW + timedelta(days=330))
     assert changes.removed == (agent(BOB).name,)
-    assert changes.ending == (tmp_path / "server.pem",)
+    assert changes.expiring_certificates == (tmp_path / "server.pem",)
 
 
 def test_servers_that_are_linked_trust_no_authority_of_others(tmp_path: Path) -> None:

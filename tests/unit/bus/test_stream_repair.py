@@ -7,7 +7,7 @@ import nats.js.errors
 import pytest
 
 from hourglass.bus.nats_client import reason_of
-from hourglass.bus.stream_repair import MAJORITY_S, STUCK_S, RepairPolicy
+from hourglass.bus.stream_repair import MAJORITY_GRACE_S, STUCK_S, RepairPolicy
 from hourglass.reasons import Reason
 
 State = dict[str, Any]
@@ -36,7 +36,7 @@ def test_replaces_after_the_wait_and_backs_off() -> None:
 
 def test_waits_for_an_election_after_the_majority_returns() -> None:
     times = replacements(lambda now: (LEADERLESS, TWO_UP if now >= 100 else LEADERLESS))
-    assert times == [100 + MAJORITY_S]
+    assert times == [100 + MAJORITY_GRACE_S]
 
 
 def test_replaces_a_stream_whose_consumer_is_stuck() -> None:

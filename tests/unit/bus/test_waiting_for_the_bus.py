@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from hourglass.bus.connect_retries import until_streams
+from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import StreamSpec
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -21,7 +21,7 @@ def test_a_bus_that_comes_up_an_hour_later_is_waited_for() -> None:
     async def main() -> float:
         loop = asyncio.get_running_loop()
         loop.call_later(3_600, setattr, hub, "up", True)
-        await until_streams(MemoryBus(hub), SPEC)
+        await wait_for_streams(MemoryBus(hub), SPEC)
         return loop.time()
 
     assert 3_599 < run_simulated(main, seed=0) < 3_620
@@ -38,5 +38,5 @@ def test_a_bus_that_refuses_us_is_not_asked_again() -> None:
             raise BusError(Reason.BUS_DENIED, "no")
 
     with pytest.raises(BusError, match="no"):
-        run_simulated(lambda: until_streams(Refusing(MemoryHub()), SPEC), seed=0)
+        run_simulated(lambda: wait_for_streams(Refusing(MemoryHub()), SPEC), seed=0)
     assert asked == 1

@@ -13,7 +13,7 @@ from hourglass.certificate.evidence_file import decode_evidence, encode_evidence
 from hourglass.errors import DecodeError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import InputsHash, ReferenceTimestamp, Round
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 
 def rejection(evidence: Equivocation) -> str:
@@ -24,7 +24,7 @@ def rejection(evidence: Equivocation) -> str:
 
 
 @pytest.mark.parametrize("table", [samples.TABLE, ECDSA_TABLE], ids=["BN254", "ECDSA"])
-@pytest.mark.parametrize(("tick", "rounds"), [(0, (FIRST_ROUND_AHEAD, 0)), (3, (1, 2))])
+@pytest.mark.parametrize(("tick", "rounds"), [(0, (FIRST_SPECULATIVE_ROUND, 0)), (3, (1, 2))])
 def test_conflict_verifies_and_survives_its_file(table: AnyTable, tick: int, rounds: tuple[int, int]) -> None:
     evidence = across_rounds(rounds, tick, table=table)
     read = decode_evidence(encode_evidence(evidence))
@@ -35,7 +35,7 @@ def test_conflict_verifies_and_survives_its_file(table: AnyTable, tick: int, rou
 
 def test_pairs_that_an_honest_signer_produces_are_void() -> None:
     assert "may sign different results" in rejection(across_rounds((0, 1)))
-    assert "may sign different results" in rejection(across_rounds((1, FIRST_ROUND_AHEAD)))
+    assert "may sign different results" in rejection(across_rounds((1, FIRST_SPECULATIVE_ROUND)))
     assert "same result" in rejection(across_rounds(results=(b"same", b"same")))
     evidence = across_rounds()
     for other in (
@@ -47,12 +47,12 @@ def test_pairs_that_an_honest_signer_produces_are_void() -> None:
 
 def test_altered_rounds_are_void() -> None:
     assert "second signature" in rejection(
-        replace(across_rounds(), second_round=Round(FIRST_ROUND_AHEAD + 1))
+        replace(across_rounds(), second_round=Round(FIRST_SPECULATIVE_ROUND + 1))
     )
     assert "needs two rounds" in rejection(replace(equivocation(), second_round=Round(0)))
     # A task's digest has no round, so its signatures would verify in any.
     assert "only one round" in rejection(
-        replace(equivocation(slot=TASK_SLOT), second_round=FIRST_ROUND_AHEAD)
+        replace(equivocation(slot=TASK_SLOT), second_round=FIRST_SPECULATIVE_ROUND)
     )
 
 

@@ -14,12 +14,12 @@ from hourglass.bls.curve import G1Point
 from hourglass.certificate.operator_set_checks import (
     OperatorSetState,
     check_operator_sets,
-    indispensable,
-    least_operators,
+    indispensable_operators,
+    min_quorum_size,
 )
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.certificate.stake_tally import FULL as FULL_BPS
-from hourglass.testing.chain_under_test import HOME, rows
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS as FULL_BPS
+from hourglass.testing.chain_under_test import MAIN_SET_ID, operator_rows
 from hourglass.testing.chain_under_test import phase as phase_of
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
@@ -43,11 +43,13 @@ WEIGHTS = ((10,), (20,), (30,), (40,), (50,))
 def state(
     weights: tuple[tuple[int, ...], ...] = WEIGHTS, staleness_s: int = 0, rows_known: bool = True
 ) -> OperatorSetState:
-    members = rows(HOME, [*weights, *((0,) * len(weights[0]) for _ in range(5 - len(weights)))])[
-        : len(weights)
-    ]
-    table = OperatorTable(HOME, PUBLISHED, staleness_s, members)
-    return OperatorSetState(HOME, PUBLISHED, staleness_s, table.total_weights, table if rows_known else None)
+    members = operator_rows(
+        MAIN_SET_ID, [*weights, *((0,) * len(weights[0]) for _ in range(5 - len(weights)))]
+    )[: len(weights)]
+    table = OperatorTable(MAIN_SET_ID, PUBLISHED, staleness_s, members)
+    return OperatorSetState(
+        MAIN_SET_ID, PUBLISHED, staleness_s, table.total_weights, table if rows_known else None
+    )
 
 
 def phase(name: str, *after: int, threshold: int = 6_000, **changes: Any) -> PhaseDefinition:
@@ -55,7 +57,7 @@ def phase(name: str, *after: int, threshold: int = 6_000, **changes: Any) -> Pha
     return phase_of(name, *after, threshold=threshold, **changes)
 
 
-NO_TABLE = OperatorSetState(HOME, None, 0, (), None)
+NO_TABLE = OperatorSetState(MAIN_SET_ID, None, 0, (), None)
 DAY_S = 86_400
 
 
@@ -111,14 +113,14 @@ def brute_force(weights: Sequence[Weights], threshold: BasisPoints) -> int:
 def test_with_one_column_the_least_number_of_operators_is_that_of_the_smallest_group(
     weights: list[tuple[int]], threshold: BasisPoints
 ) -> None:
-    assert least_operators(weights, threshold) == brute_force(weights, threshold)
+    assert min_quorum_size(weights, threshold) == brute_force(weights, threshold)
 
 
 @given(TWO_STAKES, THRESHOLDS)
 def test_with_several_columns_no_smaller_group_suffices(
     weights: list[tuple[int, int]], threshold: BasisPoints
 ) -> None:
-    assert least_operators(weights, threshold) <= brute_force(weights, threshold)
+    assert min_quorum_size(weights, threshold) <= brute_force(weights, threshold)
 
 
 @given(TWO_STAKES, THRESHOLDS)
@@ -127,7 +129,7 @@ def test_an_operator_is_indispensable_if_all_others_together_do_not_suffice(
 ) -> None:
     for index in range(len(weights)):
         others = [row for at, row in enumerate(weights) if at != index]
-        assert (index in indispensable(weights, threshold)) != meets(others, weights, threshold)
+        assert (index in indispensable_operators(weights, threshold)) != meets(others, weights, threshold)
 
 
 # ── What the contract would refuse ────────────────────────────────────────────────────────────────────
@@ -228,7 +230,7 @@ def test_a_series_with_more_ecdsa_signatures_than_a_message_holds_is_pointed_out
 ) -> None:
     """168 ticks by 77 operators are 12,936."""
     table = ecdsa_table_of(operators, [(StakeWeight(1),)], bytes(32))
-    ecdsa = OperatorSetState(HOME, PUBLISHED, 0, table.total_weights, table)
+    ecdsa = OperatorSetState(MAIN_SET_ID, PUBLISHED, 0, table.total_weights, table)
     series = phase(
         "p", kind=PhaseType.CONTINUOUS, timeout_s=1_000, metadata=encode_continuous(5, 168, "median")
     )
@@ -240,7 +242,7 @@ def test_more_ecdsa_signers_than_a_transaction_has_gas_for_are_pointed_out(
     operators: int, warned: bool
 ) -> None:
     table = ecdsa_table_of(operators, [(StakeWeight(1),)], bytes(32))
-    ecdsa = OperatorSetState(HOME, PUBLISHED, 0, table.total_weights, table)
+    ecdsa = OperatorSetState(MAIN_SET_ID, PUBLISHED, 0, table.total_weights, table)
     assert said(phase("p"), of=ecdsa) == ([("warning", 0, "certificate_too_large")] if warned else [])
 
 
@@ -249,7 +251,7 @@ def test_a_crowd_that_could_keep_every_certificate_off_the_chain_is_pointed_out(
     idle: int, warned: bool
 ) -> None:
     """Three of the five workers can decide, whoever else there is with next to no stake."""
-    workers = rows(HOME, [(weight * 10**18,) for (weight,) in WEIGHTS])
+    workers = operator_rows(MAIN_SET_ID, [(weight * 10**18,) for (weight,) in WEIGHTS])
     point = workers[0].pubkey_g1
     crowd = tuple(
         replace(
@@ -260,8 +262,8 @@ def test_a_crowd_that_could_keep_every_certificate_off_the_chain_is_pointed_out(
         )
         for number in range(idle)
     )
-    table = OperatorTable(HOME, PUBLISHED, 0, workers + crowd)
-    crowded = OperatorSetState(HOME, PUBLISHED, 0, table.total_weights, table)
+    table = OperatorTable(MAIN_SET_ID, PUBLISHED, 0, workers + crowd)
+    crowded = OperatorSetState(MAIN_SET_ID, PUBLISHED, 0, table.total_weights, table)
     assert said(phase("p"), of=crowded) == ([("warning", 0, "certificate_too_large")] if warned else [])
 
 

@@ -5,10 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from hourglass.chain.authorization import MAX_CAUSES, Authorization
+from hourglass.chain.authorization import MAX_UPSTREAM_DEPTH, Authorization
 from hourglass.chain.port import ChainLog
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.starting_event import COMPLETED, StartingEvent, origin_topics, payload_of
+from hourglass.workflow.starting_event import (
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    encode_event_payload,
+    origin_topics,
+)
 
 ALICE, BOB, TRUSTED, MALLORY, MACHINE = (Address(bytes([number]) * 20) for number in range(1, 6))
 ALICES_SCHEDULE, BOBS_SCHEDULE, MALLORYS_SCHEDULE = (Address(bytes([number]) * 20) for number in (11, 12, 13))
@@ -25,9 +30,9 @@ class World:
     def result(self, creator, initiator, cause=None):
         """Add a completed execution of the creator's workflow, and return its result's event."""
         number = len(self.executions).to_bytes(32, "big")
-        payload = b"" if cause is None else payload_of(cause)
+        payload = b"" if cause is None else encode_event_payload(cause)
         self.executions[number] = SimpleNamespace(initiator=initiator, payload=payload)
-        topics = COMPLETED, number, bytes(32), *origin_topics(creator, "workflow", "phase")
+        topics = PHASE_COMPLETED_TOPIC, number, bytes(32), *origin_topics(creator, "workflow", "phase")
         self.logs[number] = (ChainLog(1, MACHINE, topics, b""),)
         return StartingEvent(MACHINE, number, 0, topics, b"")
 
@@ -47,7 +52,7 @@ class World:
     async def is_trusted(self, creator, account):
         return (creator, account) == (ALICE, TRUSTED)
 
-    async def culprit(self, event):
+    async def event_sender(self, event):
         """Return the unauthorized initiator upstream of one of Alice's workflows."""
         upstream = await Authorization(self, self).unauthorized_cause(ALICE, event)
         return upstream and upstream.initiator
@@ -72,21 +77,21 @@ async def test_every_upstream_initiator_must_act_for_a_creator(hops, culprit):
     world, event = World(), None
     for creator, initiator in hops:
         event = world.result(creator, initiator, event)
-    assert await world.culprit(event) == culprit
+    assert await world.event_sender(event) == culprit
 
 
 async def test_an_upstream_execution_for_an_invented_event_is_not_authorized():
     world = World()
     event = world.result(ALICE, ALICES_SCHEDULE, StartingEvent(MACHINE, b"\x77" * 32, 0, (), b""))
-    assert await world.culprit(event) == ALICES_SCHEDULE
+    assert await world.event_sender(event) == ALICES_SCHEDULE
 
 
 async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():
     world, event = World(), None
     for _ in range(100):
         event = world.result(ALICE, ALICES_SCHEDULE, event)
-    world.executions = dict(list(world.executions.items())[-MAX_CAUSES:])
-    assert await world.culprit(event) is None
+    world.executions = dict(list(world.executions.items())[-MAX_UPSTREAM_DEPTH:])
+    assert await world.event_sender(event) is None
 
 
 async def test_without_the_contracts_only_the_creator_is_authorized():
@@ -109,6 +114,6 @@ async def test_a_trusted_schedule_of_an_unknown_factory_is_asked_for_its_starter
 
     world = Listed()
     execution = SimpleNamespace(
-        initiator=TRUSTED, payload=payload_of(StartingEvent(MACHINE, bytes(32), 0, (), b""))
+        initiator=TRUSTED, payload=encode_event_payload(StartingEvent(MACHINE, bytes(32), 0, (), b""))
     )
     assert await Authorization(world, world).sponsors(ALICE, execution) is is_sponsored

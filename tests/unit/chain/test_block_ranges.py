@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.chain.endpoints.block_ranges import MAX_RANGE, in_ranges
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber
@@ -14,11 +14,11 @@ class Endpoint:
     """Has one event in every block, and gives so many at once."""
 
     def __init__(self, most: int, reason: Reason = Reason.ENDPOINT_REFUSED) -> None:
-        self.most, self.reason, self.asked = most, reason, 0
+        self.max_blocks, self.reason, self.asked = most, reason, 0
 
     async def read(self, first: BlockNumber, last: BlockNumber) -> list[int]:
         self.asked += 1
-        if last - first + 1 > self.most:
+        if last - first + 1 > self.max_blocks:
             raise ChainError(self.reason, "too many")
         return list(range(first, last + 1))
 
@@ -29,7 +29,9 @@ async def test_every_block_is_read_once_and_in_order(
 ) -> None:
     most = max(most, count // 500 + 1)
     endpoint, last = Endpoint(most), BlockNumber(first + count - 1)
-    ranges = [one async for one in in_ranges(endpoint.read, BlockNumber(first), last, newest_first=backwards)]
+    ranges = [
+        one async for one in read_in_ranges(endpoint.read, BlockNumber(first), last, newest_first=backwards)
+    ]
     if backwards:
         ranges.reverse()
     assert [block for _, events in ranges for block in events] == list(range(first, first + count))
@@ -40,7 +42,7 @@ async def test_every_block_is_read_once_and_in_order(
 async def test_who_is_too_slow_for_very_many_blocks_is_asked_for_fewer_at_once() -> None:
     """It does not answer in time, and would not the next time either."""
     endpoint = Endpoint(1_000, Reason.CHAIN_UNREACHABLE)
-    ranges = [one async for one in in_ranges(endpoint.read, BlockNumber(0), BlockNumber(29_999))]
+    ranges = [one async for one in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(29_999))]
     assert sum(len(events) for _, events in ranges) == 30_000
 
 
@@ -48,5 +50,5 @@ async def test_who_is_too_slow_for_very_many_blocks_is_asked_for_fewer_at_once()
 async def test_who_gives_nothing_at_all_is_not_asked_for_ever(reason: Reason, asked: int) -> None:
     endpoint = Endpoint(0, reason)
     with pytest.raises(ChainError):
-        _ = [one async for one in in_ranges(endpoint.read, BlockNumber(0), BlockNumber(1_023))]
+        _ = [one async for one in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(1_023))]
     assert endpoint.asked == asked

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.chain.block_time import (
-    REWIND,
-    SETTLED,
+    MAX_REWIND_SPAN,
+    SETTLED_SPAN,
     first_block_since,
     measure_block_s,
     recent_block_s,
@@ -54,12 +54,12 @@ def test_block_time_is_measured_below_a_second_too(block_s: float, every: int) -
     [(0, 64, 256), (12, 64, 256), (2, 64, 256), (0.2, 640, 2_560), (0.0001, 1_280, 5_120)],
 )
 def test_reorg_depths_grow_on_fast_chains_only(block_s: float, settled: int, rewind: int) -> None:
-    assert (SETTLED.blocks(block_s), REWIND.blocks(block_s)) == (settled, rewind)
+    assert (SETTLED_SPAN.blocks(block_s), MAX_REWIND_SPAN.blocks(block_s)) == (settled, rewind)
 
 
 def test_span_start_measures_the_chain() -> None:
     chain = PacedChain(0.2, HEAD)
-    assert run_simulated(lambda: span_start(chain, chain.header(HEAD), SETTLED), 0) == pytest.approx(
+    assert run_simulated(lambda: span_start(chain, chain.header(HEAD), SETTLED_SPAN), 0) == pytest.approx(
         HEAD - 640, abs=4
     )
 

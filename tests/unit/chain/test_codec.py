@@ -309,5 +309,5 @@ def test_an_event_s_raw_form_is_read_back_as_the_event(event: WorkflowEvent) -> 
 def test_garbage_is_no_answer_and_nothing_worse(data: bytes) -> None:
     for function in ("getPhase", "getExecution", "getWorkflow", "getWorkflowPhases", "getWorkflowOptions"):
         with suppress(ValueError):
-            MACHINE.answer(function, data)
+            MACHINE.decode_result(function, data)
     MACHINE.error(data)

@@ -57,7 +57,7 @@ class ForgetfulAnvil:
 async def test_no_transaction_arrives_while_another_is_mined_at_once(automine: bool) -> None:
     anvil = ForgetfulAnvil(automine)
     chain = DevelopmentChain("http://127.0.0.1:1", 31_337, (ADMIN,), cast(Rpc, anvil))
-    script = await DeploymentScript.by(chain, ADMIN)
+    script = await DeploymentScript.for_account(chain, ADMIN)
     for _ in range(STEPS):
         script.deploy("TriggerConditions")
     async with asyncio.timeout(5 * PATIENCE):

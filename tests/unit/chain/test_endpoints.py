@@ -13,12 +13,12 @@ from pydantic import ValidationError
 
 from hourglass.chain.config import ChainConfig, ConnectionConfig
 from hourglass.chain.endpoints.pool import (
-    COMPARE_S,
-    FIRST_REST_S,
-    LONGEST_REST_S,
-    STRAGGLE_S,
+    HEAD_COMPARISON_INTERVAL_S,
+    INITIAL_BACKOFF_S,
+    MAX_BACKOFF_S,
+    STRAGGLER_GRACE_S,
     Endpoint,
-    Endpoints,
+    EndpointPool,
 )
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import ChainError
@@ -37,15 +37,15 @@ class Node:
     finalized: int | None = 36
     """None: the node does not know the tag."""
     fork: str = "a"
-    answer: Any = "truth"
-    fails: bool = False
+    handle_request: Any = "truth"
+    failure_rate: bool = False
     takes_s: float = 0.0
     tip: str = "0x5"
     """Empty: it advises none."""
     price: str = ""
     asked: int = 0
     chain_id: int = CHAIN
-    held: set[str] = field(default_factory=set)
+    stored_blocks: set[str] = field(default_factory=set)
     """Blocks of other forks that it also knows."""
     claims: dict[str, str] = field(default_factory=dict)
     """False fields of its latest block."""
@@ -66,7 +66,7 @@ class Node:
     async def request(self, method: str, *parameters: Any) -> Any:
         self.asked += 1
         await asyncio.sleep(self.takes_s)
-        if self.fails:
+        if self.failure_rate:
             raise ChainError(Reason.CHAIN_UNREACHABLE, self.url)
         match method, parameters:
             case "eth_chainId", _:
@@ -79,14 +79,14 @@ class Node:
                 return (
                     self.header(int(number, 16)) | self.old_claims if int(number, 16) <= self.head else None
                 )
-            case "eth_simulateV1", _ if self.answer == "unsupported":
+            case "eth_simulateV1", _ if self.handle_request == "unsupported":
                 raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
             case "eth_simulateV1", ({"blockStateCalls": [block]}, parent):
                 # Clients differ in their default timestamp, in gas, and in where they put revert data.
                 time = block.get("blockOverrides", {}).get("time", self.url)
                 worked = {
                     "status": "0x1",
-                    "returnData": f"{self.answer} at {time} after {parent['blockHash']}",
+                    "returnData": f"{self.handle_request} at {time} after {parent['blockHash']}",
                 }
                 return [
                     {"calls": [worked | {"gasUsed": self.url}, {"status": "0x0", "returnData": self.url}]}
@@ -95,36 +95,36 @@ class Node:
                 return self.logs
             case "eth_getTransactionReceipt", _:
                 return self.receipt
-            case "eth_call", _ if self.answer == "out of gas":
+            case "eth_call", _ if self.handle_request == "out of gas":
                 raise RpcRefusedError({"code": -32000, "message": "out of gas"})
             case "eth_call", (_, {"blockHash": block}):
                 fork, number = block[0], int(block[1:])
-                if block not in self.held and (fork != self.fork or number > self.head):
+                if block not in self.stored_blocks and (fork != self.fork or number > self.head):
                     raise RpcRefusedError({"code": -32000, "message": "header not found"})
-                if self.answer == "revert":
+                if self.handle_request == "revert":
                     raise RpcRefusedError({"code": 3, "message": "execution reverted", "data": "0x1234"})
-                return f"{self.answer} at {block}"
+                return f"{self.handle_request} at {block}"
             case (("eth_call" | "eth_getBalance" | "eth_getCode" | "eth_getStorageAt"), _):
-                return self.answer
+                return self.handle_request
             case "eth_maxPriorityFeePerGas", _ if not self.tip:
                 raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
             case "eth_gasPrice", _ if self.price:
                 return self.price
             case "eth_maxPriorityFeePerGas", _:
                 return self.tip
-            case "eth_estimateGas", _ if self.answer == "revert":
+            case "eth_estimateGas", _ if self.handle_request == "revert":
                 raise RpcRefusedError({"code": 3, "message": "execution reverted", "data": "0x1234"})
-            case "eth_sendRawTransaction", _ if self.answer == "busy":
+            case "eth_sendRawTransaction", _ if self.handle_request == "busy":
                 raise RpcRefusedError({"code": -32005, "message": "limit exceeded"})
             case _:
                 return self.url
 
 
-def among(nodes: list[Node], quorum: int, scenario: Callable[[Endpoints], Awaitable[None]]) -> None:
+def among(nodes: list[Node], quorum: int, scenario: Callable[[EndpointPool], Awaitable[None]]) -> None:
     """With these nodes."""
 
     async def main() -> None:
-        await scenario(Endpoints(tuple(map(Endpoint, nodes)), CHAIN, quorum))
+        await scenario(EndpointPool(tuple(map(Endpoint, nodes)), CHAIN, quorum))
 
     run_simulated(main, 0)
 
@@ -133,7 +133,7 @@ def nodes(count: int) -> list[Node]:
     return [Node(f"http://node-{index}") for index in range(count)]
 
 
-async def call(endpoints: Endpoints) -> Any:
+async def call(endpoints: EndpointPool) -> Any:
     return await endpoints.request("eth_call", {"to": "0x"}, "latest")
 
 
@@ -141,23 +141,23 @@ def test_of_two_forks_the_one_that_a_quorum_holds_is_believed() -> None:
     three = nodes(3)
     three[0].fork, three[0].head = "b", 101
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await call(endpoints) == "truth at a100"
         assert all(one.reason is None for one in endpoints.members), "to be on another fork is no lie"
 
     among(three, 2, scenario)
 
 
-async def simulation(endpoints: Endpoints) -> str:
+async def simulation(endpoints: EndpointPool) -> str:
     (block,) = await endpoints.request("eth_simulateV1", {"blockStateCalls": [{"calls": []}]}, "latest")
     return block["calls"][0]["returnData"]
 
 
 def test_a_simulation_is_voted_on_at_one_block_and_one_timestamp() -> None:
     three = nodes(3)
-    three[0].answer = "lie"
+    three[0].handle_request = "lie"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await simulation(endpoints) == f"truth at {hex(1_201)} after a100"
         assert [member.reason for member in endpoints.members] == [Reason.ENDPOINTS_DISAGREE, None, None]
 
@@ -166,9 +166,9 @@ def test_a_simulation_is_voted_on_at_one_block_and_one_timestamp() -> None:
 
 def test_a_simulation_that_too_few_endpoints_offer_is_refused() -> None:
     three = nodes(3)
-    three[1].answer = three[2].answer = "unsupported"
+    three[1].handle_request = three[2].handle_request = "unsupported"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError):
             await simulation(endpoints)
 
@@ -183,7 +183,7 @@ def test_one_endpoint_cannot_choose_the_block_or_time_that_all_read(
     three = nodes(3)
     three[liar].claims = claims
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await call(endpoints) == "truth at a100"
         assert await simulation(endpoints) == f"truth at {hex(1_201)} after a100"
 
@@ -195,7 +195,7 @@ def test_a_block_by_number_is_voted_on(claims: dict[str, str]) -> None:
     three = nodes(3)
     three[0].old_claims, three[0].head = claims, 101
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_getBlockByNumber", hex(101), False) is None
         assert await endpoints.request("eth_getBlockByNumber", hex(100), False) == three[1].header(100)
         assert endpoints.members[0].reason is Reason.ENDPOINTS_DISAGREE
@@ -205,9 +205,9 @@ def test_a_block_by_number_is_voted_on(claims: dict[str, str]) -> None:
 
 def test_an_old_block_is_not_taken_for_the_latest_while_an_endpoint_is_slow() -> None:
     three = nodes(3)
-    three[0].head, three[2].takes_s = 5, 2 * STRAGGLE_S
+    three[0].head, three[2].takes_s = 5, 2 * STRAGGLER_GRACE_S
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError, match="Only 1 of 3"):
             await call(endpoints)
 
@@ -239,7 +239,7 @@ def test_the_first_endpoint_chooses_no_field_of_a_log(answer: Any) -> None:
     three = nodes(3)
     three[0].logs, three[1].logs, three[2].logs = answer, [LOG], [LOG | {"blockTimestamp": "0x1"}]
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_getLogs", {"topics": [], "toBlock": "0x9"}) == [LOG]
 
     among(three, 2, scenario)
@@ -253,9 +253,9 @@ def test_the_first_endpoint_chooses_no_field_of_a_log(answer: Any) -> None:
 def test_every_state_read_is_voted_on_however_its_block_is_named(read: tuple[Any, ...], block: Any) -> None:
     """EigenLayer's stake tables are read by block number, and their root does not cover operators' addresses."""
     three = nodes(3)
-    three[0].answer = "lie"
+    three[0].handle_request = "lie"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert (await endpoints.request(*read, block)).startswith("truth")
 
     among(three, 2, scenario)
@@ -263,9 +263,9 @@ def test_every_state_read_is_voted_on_however_its_block_is_named(read: tuple[Any
 
 def test_one_endpoint_cannot_claim_that_a_call_ran_out_of_gas() -> None:
     two = nodes(2)
-    two[0].answer = "out of gas"
+    two[0].handle_request = "out of gas"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as split:
             await endpoints.request("eth_call", {}, {"blockHash": "a9"})
         assert (split.value.reason, "gas" in split.value.detail) == (Reason.ENDPOINTS_DISAGREE, False)
@@ -279,7 +279,7 @@ def test_no_single_endpoint_decides_an_agents_latest_block(claims: dict[str, str
     three = nodes(3)
     three[0].claims = claims
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         endpoints.votes_on_head = True
         assert await endpoints.request("eth_getBlockByNumber", "latest", False) == three[1].header(100)
 
@@ -295,7 +295,7 @@ def test_one_endpoint_does_not_decide_what_a_transaction_cost(name: str, lie: st
     three = nodes(3)
     three[0].receipt, three[1].receipt, three[2].receipt = real | {name: lie}, real, real
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_getTransactionReceipt", "0x5") == real
 
     among(three, 2, scenario)
@@ -305,8 +305,8 @@ def test_a_liar_does_not_get_an_honest_endpoint_set_aside_while_the_other_rests(
     three = nodes(3)
     three[2].head = 10_000
 
-    async def scenario(endpoints: Endpoints) -> None:
-        endpoints.members[1].rests_until = LONGEST_REST_S
+    async def scenario(endpoints: EndpointPool) -> None:
+        endpoints.members[1].unhealthy_until = MAX_BACKOFF_S
         await endpoints.request("eth_getBlockByNumber", "latest", False)
         assert endpoints.members[0].reason is None
 
@@ -317,7 +317,7 @@ def test_two_liars_of_five_get_no_honest_endpoint_set_aside() -> None:
     five = nodes(5)
     five[3].head = five[4].head = 10_000
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         await endpoints.request("eth_getBlockByNumber", "latest", False)
         assert [one.reason for one in endpoints.members[:3]] == [None] * 3
 
@@ -331,7 +331,7 @@ def test_a_negative_fee_or_another_sender_is_no_vote_for_a_receipt(lie: dict[str
     three = nodes(3)
     three[0].receipt, three[1].receipt = real | lie, real
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with suppress(ChainError):
             assert await endpoints.request("eth_getTransactionReceipt", "0x5") is None
         three[2].receipt = real
@@ -353,7 +353,7 @@ def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
     three = nodes(3)
     three[0].receipt = receipt("invented")
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_getTransactionReceipt", "0x5") is None
         three[1].receipt, three[2].receipt = receipt("real"), receipt("real") | {"l1Fee": "0x1"}
         assert await endpoints.request("eth_getTransactionReceipt", "0x5") == receipt("real")
@@ -378,7 +378,7 @@ def test_a_block_is_finalized_once_a_quorum_says_so(
     for node, claim in zip(three, claims, strict=True):
         node.finalized = claim
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         reading = endpoints.request("eth_getBlockByNumber", "finalized", False)
         if agreed is None:
             with pytest.raises(ChainError, match="Only 1 of 3"):
@@ -393,7 +393,7 @@ def test_where_no_quorum_holds_one_block_nothing_is_believed() -> None:
     two = nodes(2)
     two[1].fork = "b"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as split:
             await call(endpoints)
         assert split.value.reason is Reason.CHAIN_UNREACHABLE
@@ -406,7 +406,7 @@ def test_a_head_that_nobody_else_has_stops_nobody() -> None:
     three = nodes(3)
     three[1].fork, three[1].head = "c", 10**6
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await call(endpoints) == "truth at a100"
 
     among(three, 2, scenario)
@@ -416,12 +416,12 @@ def test_who_takes_far_longer_than_a_quorum_is_not_waited_for_again_and_again() 
     three = nodes(3)
     three[0].takes_s = 60.0
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         loop = asyncio.get_running_loop()
         assert await call(endpoints) == "truth at a100"
-        assert loop.time() == STRAGGLE_S
+        assert loop.time() == STRAGGLER_GRACE_S
         assert await call(endpoints) == "truth at a100"
-        assert loop.time() == STRAGGLE_S, "it rests"
+        assert loop.time() == STRAGGLER_GRACE_S, "it rests"
         assert await endpoints.request("eth_sendRawTransaction", "0x") == three[1].url
 
     among(three, 2, scenario)
@@ -431,9 +431,9 @@ def test_who_takes_far_longer_than_a_quorum_is_not_waited_for_again_and_again() 
 @pytest.mark.parametrize("false", [hex(10**12), "0x0", "much"])
 def test_no_endpoint_alone_says_what_is_paid_for_a_transaction(false: str, fails: bool) -> None:
     three = nodes(3)
-    three[0].tip, three[1].tip, three[2].fails = false, "0x6", fails
+    three[0].tip, three[1].tip, three[2].failure_rate = false, "0x6", fails
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert int(await endpoints.request("eth_maxPriorityFeePerGas"), 16) <= 6
 
     among(three, 2, scenario)
@@ -444,7 +444,7 @@ def test_where_no_endpoint_advises_a_priority_fee_that_is_said_and_no_one_alone_
     for node, price in zip(three, (hex(10**12), "0x6", "0x5"), strict=True):
         node.tip, node.price = "", price
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError, match="unsupported method"):
             await endpoints.request("eth_maxPriorityFeePerGas")
         assert await endpoints.request("eth_gasPrice") == "0x6"
@@ -454,12 +454,12 @@ def test_where_no_endpoint_advises_a_priority_fee_that_is_said_and_no_one_alone_
 
 def test_a_transaction_that_one_endpoint_takes_is_sent_whatever_the_others_say() -> None:
     three = nodes(3)
-    three[0].fails, three[1].takes_s = True, 60.0
+    three[0].failure_rate, three[1].takes_s = True, 60.0
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_sendRawTransaction", "0x") == three[2].url
-        assert asyncio.get_running_loop().time() == STRAGGLE_S
-        three[2].fails = True
+        assert asyncio.get_running_loop().time() == STRAGGLER_GRACE_S
+        three[2].failure_rate = True
         with pytest.raises(ChainError):
             await endpoints.request("eth_sendRawTransaction", "0x")
 
@@ -468,9 +468,9 @@ def test_a_transaction_that_one_endpoint_takes_is_sent_whatever_the_others_say()
 
 def test_a_transaction_that_one_may_have_taken_is_not_refused_whatever_the_others_say() -> None:
     three = nodes(3)
-    three[0].fails, three[1].answer, three[2].answer = True, "busy", "busy"
+    three[0].failure_rate, three[1].handle_request, three[2].handle_request = True, "busy", "busy"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as failed:
             await endpoints.request("eth_sendRawTransaction", "0x")
         assert failed.value.reason is Reason.CHAIN_UNREACHABLE
@@ -485,7 +485,7 @@ def test_a_block_that_only_one_has_is_passed_over_for_an_older_one() -> None:
     three[1].fork, three[1].head = "c", 99
     three[2].head = 98
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await call(endpoints) == "truth at a98"
 
     among(three, 2, scenario)
@@ -493,9 +493,9 @@ def test_a_block_that_only_one_has_is_passed_over_for_an_older_one() -> None:
 
 def test_two_answers_that_both_have_a_quorum_are_none() -> None:
     four = nodes(4)
-    four[1].answer = four[3].answer = "lie"
+    four[1].handle_request = four[3].handle_request = "lie"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as split:
             await call(endpoints)
         assert split.value.reason is Reason.ENDPOINTS_DISAGREE
@@ -505,12 +505,12 @@ def test_two_answers_that_both_have_a_quorum_are_none() -> None:
 
 def test_the_one_in_use_stays_in_use_when_an_earlier_one_is_well_again() -> None:
     two = nodes(2)
-    two[0].fails = True
+    two[0].failure_rate = True
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_gasPrice") == two[1].url
-        two[0].fails = False
-        await asyncio.sleep(2 * LONGEST_REST_S)
+        two[0].failure_rate = False
+        await asyncio.sleep(2 * MAX_BACKOFF_S)
         assert await endpoints.request("eth_gasPrice") == two[1].url
 
     among(two, 1, scenario)
@@ -526,9 +526,9 @@ def test_a_block_that_the_one_in_use_has_let_go_of_is_had_from_another() -> None
 
     young, old = Young("http://young"), Node("http://old")
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_getBlockByNumber", "0x1", False) == old.header(1)
-        old.fails = True
+        old.failure_rate = True
         assert await endpoints.request("eth_getBlockByNumber", "0x1", False) is None
         assert await endpoints.request("eth_gasPrice") == young.url, "it stays in use"
 
@@ -537,9 +537,9 @@ def test_a_block_that_the_one_in_use_has_let_go_of_is_had_from_another() -> None
 
 def test_when_a_contract_refuses_no_other_endpoint_is_asked() -> None:
     two = nodes(2)
-    two[0].answer = "revert"
+    two[0].handle_request = "revert"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError):
             await endpoints.request("eth_estimateGas", {})
         assert two[1].asked == 0
@@ -549,9 +549,9 @@ def test_when_a_contract_refuses_no_other_endpoint_is_asked() -> None:
 
 def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
     three = nodes(3)
-    three[0].answer = three[2].answer = "revert"
+    three[0].handle_request = three[2].handle_request = "revert"
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError) as refused:
             await call(endpoints)
         assert refused.value.is_revert
@@ -563,12 +563,13 @@ def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
 @given(st.lists(st.sampled_from(["truth", "lie", "silence", "revert"]), min_size=3, max_size=5))
 def test_what_is_believed_is_what_more_than_half_say(says: list[str]) -> None:
     found = [
-        Node(f"http://node-{index}", answer=one, fails=one == "silence") for index, one in enumerate(says)
+        Node(f"http://node-{index}", handle_request=one, failure_rate=one == "silence")
+        for index, one in enumerate(says)
     ]
     quorum = len(says) // 2 + 1
     told = max(set(says) - {"silence"}, key=says.count, default="silence")
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         try:
             answer = (await call(endpoints)).split()[0]
         except RpcRefusedError:
@@ -588,22 +589,22 @@ def test_an_endpoint_that_goes_on_failing_is_asked_ever_more_rarely_and_one_that
     None
 ):
     two = nodes(2)
-    two[0].fails = True
+    two[0].failure_rate = True
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         for _ in range(600):
             assert await endpoints.request("eth_gasPrice") == two[1].url
             # Whoever is in use is kept; so the other is asked only if this one fails.
-            two[1].fails = True
+            two[1].failure_rate = True
             with pytest.raises(ChainError):
                 await endpoints.request("eth_gasPrice")
-            two[1].fails = False
-            await asyncio.sleep(LONGEST_REST_S + 1.0)
+            two[1].failure_rate = False
+            await asyncio.sleep(MAX_BACKOFF_S + 1.0)
             if two[0].asked > 20:
                 break
-        assert endpoints.members[0].rests_until - asyncio.get_running_loop().time() <= LONGEST_REST_S
-        two[0].fails, two[1].fails = False, True
-        await asyncio.sleep(LONGEST_REST_S)
+        assert endpoints.members[0].unhealthy_until - asyncio.get_running_loop().time() <= MAX_BACKOFF_S
+        two[0].failure_rate, two[1].failure_rate = False, True
+        await asyncio.sleep(MAX_BACKOFF_S)
         assert await endpoints.request("eth_gasPrice") == two[0].url
         assert endpoints.members[0].failures == 0
 
@@ -613,15 +614,15 @@ def test_an_endpoint_that_goes_on_failing_is_asked_ever_more_rarely_and_one_that
 def test_many_requests_that_fail_at_one_moment_set_an_endpoint_aside_for_a_moment() -> None:
     """Where the other one is down, nothing would be answered for longer than that."""
     well, down = two = nodes(2)
-    well.takes_s, down.takes_s, down.fails = 0.1, 10.0, True
+    well.takes_s, down.takes_s, down.failure_rate = 0.1, 10.0, True
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         await endpoints.request("eth_gasPrice")
-        well.fails = True
+        well.failure_rate = True
         many = [asyncio.create_task(endpoints.request("eth_gasPrice")) for _ in range(30)]
         await asyncio.sleep(0.2)
-        well.fails = False
-        await asyncio.sleep(2 * FIRST_REST_S)
+        well.failure_rate = False
+        await asyncio.sleep(2 * INITIAL_BACKOFF_S)
         async with asyncio.timeout(1.0):
             assert await endpoints.request("eth_gasPrice") == well.url
         await asyncio.gather(*many, return_exceptions=True)
@@ -633,11 +634,11 @@ def test_who_is_far_behind_is_set_aside_until_it_has_caught_up() -> None:
     two = nodes(2)
     two[0].head = 90
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert (await endpoints.request("eth_getBlockByNumber", "latest", False))["number"] == hex(100)
         assert endpoints.members[0].reason is Reason.ENDPOINT_LAGS
         two[0].head = 100
-        await asyncio.sleep(COMPARE_S + 1)
+        await asyncio.sleep(HEAD_COMPARISON_INTERVAL_S + 1)
         await endpoints.request("eth_getBlockByNumber", "latest", False)
         assert endpoints.members[0].reason is None
 
@@ -662,13 +663,13 @@ def test_allowed_lag_follows_the_block_time(
     config = ConnectionConfig.model_validate({"rpc_url": "http://node", "chain_id": CHAIN, **settings})
     first, second = (Node(f"http://node-{index}", 104, block_time_s=block_time_s) for index in range(2))
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         endpoints.max_lag = config.max_lag
         second.head = first.head - tolerated
         await endpoints.request("eth_getBlockByNumber", "latest", False)
         assert await call(endpoints) == f"truth at a{second.head}"
         second.head = first.head - too_many
-        await asyncio.sleep(COMPARE_S + 1)
+        await asyncio.sleep(HEAD_COMPARISON_INTERVAL_S + 1)
         await endpoints.request("eth_getBlockByNumber", "latest", False)
         assert endpoints.members[1].reason is Reason.ENDPOINT_LAGS
 
@@ -678,7 +679,7 @@ def test_allowed_lag_follows_the_block_time(
 def test_who_serves_another_chain_by_now_is_set_aside_and_what_it_has_just_said_does_not_count() -> None:
     two = nodes(2)
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         await endpoints.check()
         assert await endpoints.request("eth_getTransactionCount") == two[0].url
         two[0].chain_id = 1
@@ -688,7 +689,7 @@ def test_who_serves_another_chain_by_now_is_set_aside_and_what_it_has_just_said_
         assert await endpoints.request("eth_chainId") == hex(CHAIN)
         assert await endpoints.request("eth_getTransactionCount") == two[1].url
         two[0].chain_id, two[1].chain_id = CHAIN, 1
-        await asyncio.sleep(COMPARE_S + 1)
+        await asyncio.sleep(HEAD_COMPARISON_INTERVAL_S + 1)
         await endpoints.request("eth_getBlockByNumber", "latest", False)
         assert await endpoints.request("eth_getTransactionCount") == two[0].url
 
@@ -699,7 +700,7 @@ def test_of_three_one_that_claims_to_be_far_ahead_unseats_nobody() -> None:
     three = nodes(3)
     three[2].head = 10**6
 
-    async def scenario(endpoints: Endpoints) -> None:
+    async def scenario(endpoints: EndpointPool) -> None:
         assert (await endpoints.request("eth_getBlockByNumber", "latest", False))["number"] == hex(100)
         assert all(one.reason is None for one in endpoints.members)
 
@@ -776,7 +777,7 @@ class Babbler:
 def test_whatever_endpoints_make_up_is_an_answer_or_a_chain_error(says: list[list[Any]], quorum: int) -> None:
     async def main() -> None:
         members = tuple(Endpoint(Babbler(f"http://b-{index}", one)) for index, one in enumerate(says))
-        endpoints = Endpoints(members, CHAIN, quorum)
+        endpoints = EndpointPool(members, CHAIN, quorum)
         for method, parameters in (
             ("eth_getBlockByNumber", ("latest", False)),
             ("eth_call", ({"to": "0x"}, "latest")),

@@ -6,7 +6,7 @@ import pytest
 
 from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, Trigger
 from hourglass.chain.execution_events import events_of_execution
-from hourglass.chain.missing_events import ReadBlocks
+from hourglass.chain.missing_events import ScannedBlocks
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.testing.chain_under_test import FIRST, SECOND, ChainUnderTest, chain_in_memory, phase
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -76,15 +76,15 @@ async def test_what_is_found_is_all_that_happened(happens: Act, most_blocks: int
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
-        workflow = await world.registered(WORKFLOW)
+        workflow = await world.register_workflow(WORKFLOW)
         ledger.skip(YEAR, BLOCK_S)
-        execution = await world.executed(workflow)
-        await world.executed(workflow, b"another one")
+        execution = await world.execute(workflow)
+        await world.execute(workflow, b"another one")
         await happens(world, ledger, execution)
         ledger.skip(3 * DAY if happens is nothing else YEAR, BLOCK_S)
-        endpoint = CountingChain(ledger, most_blocks=most_blocks)
+        endpoint = CountingChain(ledger, max_block_range=most_blocks)
         found = await events_of_execution(endpoint, execution)
-        whole = [event for block in ledger.held(0, ledger.head.number) for event in block.events]
+        whole = [event for block in ledger.stored_blocks(0, ledger.head.number) for event in block.events]
         assert list(found) == [one for one in whole if getattr(one.event, "execution_id", None) == execution]
         assert endpoint.asked["events"] <= most_requests
         assert endpoint.asked.total() - endpoint.asked["events"] < 40
@@ -96,7 +96,7 @@ async def test_an_execution_that_there_is_not_has_no_events() -> None:
 
 
 def test_blocks_that_were_read_are_not_read_again() -> None:
-    read = ReadBlocks()
+    read = ScannedBlocks()
     assert read.next_gap(5, 9) == (5, 9)
     read.add(10, 19)
     read.add(30, 39)

@@ -15,14 +15,14 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, RangeSize
-from hourglass.chain.endpoints.new_blocks import Heads
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.followed_blocks import (
-    MOST_TOGETHER,
+    MAX_CONCURRENT_BLOCKS,
+    FindCommonAncestor,
     FollowedBlocks,
-    LookBack,
-    Rest,
-    TakeBlocks,
-    TakeRange,
+    ReadEachBlock,
+    ReadSettledRange,
+    WaitForBlock,
 )
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
@@ -72,50 +72,52 @@ def trail_to(last: int) -> FollowedBlocks:
 
 
 def test_far_behind_the_head_blocks_are_taken_in_ranges() -> None:
-    assert FollowedBlocks(ZERO, RangeSize(100)).step(block(5_000), BlockNumber(5_000)) == TakeRange(
+    assert FollowedBlocks(ZERO, RangeSize(100)).step(block(5_000), BlockNumber(5_000)) == ReadSettledRange(
         ZERO, BlockNumber(99)
     )
 
 
 def test_a_range_ends_where_blocks_may_still_be_replaced() -> None:
     head = block(SETTLED_DEPTH + 9)
-    assert FollowedBlocks(ZERO).step(head, head.number) == TakeRange(ZERO, BlockNumber(9))
+    assert FollowedBlocks(ZERO).step(head, head.number) == ReadSettledRange(ZERO, BlockNumber(9))
 
 
 def test_near_the_head_a_few_blocks_are_taken_each_by_its_hash() -> None:
     head = block(SETTLED_DEPTH - 1)
-    assert FollowedBlocks(ZERO).step(head, head.number) == TakeBlocks(ZERO, BlockNumber(MOST_TOGETHER - 1))
-    assert trail_to(20).step(block(21), BlockNumber(21)) == TakeBlocks(BlockNumber(21), BlockNumber(21))
+    assert FollowedBlocks(ZERO).step(head, head.number) == ReadEachBlock(
+        ZERO, BlockNumber(MAX_CONCURRENT_BLOCKS - 1)
+    )
+    assert trail_to(20).step(block(21), BlockNumber(21)) == ReadEachBlock(BlockNumber(21), BlockNumber(21))
 
 
 def test_at_the_head_there_is_nothing_to_do() -> None:
-    assert trail_to(20).step(block(20), BlockNumber(20)) == Rest()
+    assert trail_to(20).step(block(20), BlockNumber(20)) == WaitForBlock()
 
 
 def test_unconfirmed_blocks_are_not_taken() -> None:
-    assert trail_to(20).step(block(23), BlockNumber(20)) == Rest()
+    assert trail_to(20).step(block(23), BlockNumber(20)) == WaitForBlock()
 
 
 def test_another_block_in_the_place_of_a_delivered_one_makes_it_look_back() -> None:
-    assert trail_to(20).step(block(20, fork=1), BlockNumber(20)) == LookBack()
-    assert trail_to(20).step(block(18, fork=1), BlockNumber(18)) == LookBack()
+    assert trail_to(20).step(block(20, fork=1), BlockNumber(20)) == FindCommonAncestor()
+    assert trail_to(20).step(block(18, fork=1), BlockNumber(18)) == FindCommonAncestor()
 
 
 def test_an_endpoint_that_lags_is_no_reorg() -> None:
-    assert trail_to(20).step(block(17), BlockNumber(17)) == Rest()
+    assert trail_to(20).step(block(17), BlockNumber(17)) == WaitForBlock()
 
 
 def test_only_a_child_of_the_newest_delivered_block_follows() -> None:
-    assert trail_to(20).follows(block(21))
-    assert not trail_to(20).follows(block(21, fork=1))
-    assert trail_to(20).follows(block(21, fork=1, parent_fork=0))
+    assert trail_to(20).extends_tip(block(21))
+    assert not trail_to(20).extends_tip(block(21, fork=1))
+    assert trail_to(20).extends_tip(block(21, fork=1, parent_fork=0))
 
 
 def test_cutting_forgets_what_came_after_the_block_that_stands() -> None:
     trail = trail_to(20)
-    assert trail.cut(block(15)) == 16
+    assert trail.rewind_to(block(15)) == 16
     assert trail.tip == block(15)
-    assert trail.cut(None) == 0
+    assert trail.rewind_to(None) == 0
     assert trail.tip is None
 
 
@@ -123,7 +125,9 @@ def test_cutting_forgets_what_came_after_the_block_that_stands() -> None:
 def test_ranges_stay_between_one_block_and_the_most_that_endpoints_allow(answers: list[str]) -> None:
     size = RangeSize()
     for answer in answers:
-        {"answered": size.answered, "refused": size.refused, "failed": size.failed}[answer]()
+        {"answered": size.record_success, "refused": size.record_rejection, "failed": size.record_failure}[
+            answer
+        ]()
         assert 1 <= size.blocks <= MAX_RANGE
 
 
@@ -143,10 +147,10 @@ def test_what_an_endpoint_gives_at_once_is_learnt_and_seldom_tried_again(most: i
         asked += 1
         if size.blocks > most:
             refused += 1
-            size.refused()
+            size.record_rejection()
         else:
             blocks += size.blocks
-            size.answered()
+            size.record_success()
     assert refused < 25
     assert blocks > 900 * most
 
@@ -169,7 +173,7 @@ class Story:
     ledger: Ledger
     workflow: WorkflowId
     changes: list[tuple[str, int]]
-    executed: int = 0
+    execute: int = 0
     seen: set[str] = field(default_factory=set)
     """Which kinds of changes came to pass."""
 
@@ -184,8 +188,8 @@ class Story:
         match kind:
             case "execute":
                 for _ in range(amount):
-                    self.executed += 1
-                    self.send(ExecuteWorkflow(self.workflow, self.executed.to_bytes(4, "big")))
+                    self.execute += 1
+                    self.send(ExecuteWorkflow(self.workflow, self.execute.to_bytes(4, "big")))
             case "mine":
                 for _ in range(amount):
                     self.ledger.mine()
@@ -238,7 +242,7 @@ def canonical(ledger: Ledger) -> list[LoggedEvent]:
     return [event for block in blocks if block is not None for event in block.events]
 
 
-async def fold_until_quiet(told: Story, poll_s: float = POLL_S, heads: Heads | None = None) -> Fold:
+async def fold_until_quiet(told: Story, poll_s: float = POLL_S, heads: HeadNotifier | None = None) -> Fold:
     """Follow until nothing changes any more and the newest block, mined by the last change, is announced."""
     fold, events = Fold(), watch(told.endpoint, ZERO, poll_s, heads=heads)
     async with asyncio.timeout(None if heads else TIMEOUT_S), aclosing(events):
@@ -288,7 +292,7 @@ def test_whatever_is_announced_decides_when_to_look_and_nothing_else(
             yield BlockNumber(number)
 
     async def follow() -> Fold:
-        heads = Heads([announce])
+        heads = HeadNotifier([announce])
         try:
             return await fold_until_quiet(told, 1.0, heads)
         finally:

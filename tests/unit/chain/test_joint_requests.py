@@ -4,8 +4,8 @@ import asyncio
 import json
 from typing import Any
 
-from hourglass.chain.endpoints.aiohttp_session import HttpAnswer
-from hourglass.chain.endpoints.batch_requests import PAUSE_S, JointRequests, is_quick
+from hourglass.chain.endpoints.aiohttp_session import HttpResponse
+from hourglass.chain.endpoints.batch_requests import BATCH_COOLDOWN_S, RequestBatcher, is_batchable
 from hourglass.testing.virtual_time import run_simulated
 
 
@@ -13,15 +13,15 @@ def asked(method: str) -> dict[str, Any]:
     return {"jsonrpc": "2.0", "id": 1, "method": method, "params": []}
 
 
-async def all_of(joint: JointRequests, *methods: str) -> list[Any]:
-    found = await asyncio.gather(*(joint.ask(asked(method)) for method in methods))
+async def all_of(joint: RequestBatcher, *methods: str) -> list[Any]:
+    found = await asyncio.gather(*(joint.submit(asked(method)) for method in methods))
     return [None if one is None else one["result"] for one in found]
 
 
 async def test_requests_of_one_moment_are_one_batch_and_each_gets_its_own_answer() -> None:
     batches: list[list[str]] = []
 
-    async def post(body: bytes) -> HttpAnswer:
+    async def post(body: bytes) -> HttpResponse:
         requests = json.loads(body)
         batches.append([one["method"] for one in requests])
         answers = [
@@ -30,13 +30,13 @@ async def test_requests_of_one_moment_are_one_batch_and_each_gets_its_own_answer
             else {"id": one["id"], "result": one["method"]}
             for one in requests
         ]
-        return HttpAnswer(200, json.dumps(answers[::-1]).encode())
+        return HttpResponse(200, json.dumps(answers[::-1]).encode())
 
-    joint = JointRequests(post, 1.0)
+    joint = RequestBatcher(post, 1.0)
     assert await all_of(joint, "a", "reverts", "b") == ["a", None, "b"]
     assert await all_of(joint, "alone") == [None]
-    first = asyncio.create_task(joint.ask(asked("given up")))
-    second = asyncio.create_task(joint.ask(asked("wanted")))
+    first = asyncio.create_task(joint.submit(asked("given up")))
+    second = asyncio.create_task(joint.submit(asked("wanted")))
     await asyncio.sleep(0)
     first.cancel()
     assert await second is None
@@ -52,26 +52,26 @@ def test_an_endpoint_without_batches_is_asked_one_by_one_for_a_while() -> None:
     ]
     posted = 0
 
-    async def post(_body: bytes) -> HttpAnswer:
+    async def post(_body: bytes) -> HttpResponse:
         nonlocal posted
         posted += 1
-        return HttpAnswer(200, answers[posted - 1])
+        return HttpResponse(200, answers[posted - 1])
 
     async def main() -> None:
-        joint = JointRequests(post, 1.0)
+        joint = RequestBatcher(post, 1.0)
         for failures in (1, 2, 3):
             assert await all_of(joint, "a", "b") == [None, None]
             assert await all_of(joint, "a", "b") == [None, None]
             assert posted == failures
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(BATCH_COOLDOWN_S)
         assert sorted(await all_of(joint, "a", "b")) == [1, 2]
 
     run_simulated(main, 0)
 
 
 def test_nothing_quick_waits_for_a_simulation_or_many_blocks() -> None:
-    assert is_quick("eth_call", ({}, "latest"))
-    assert not is_quick("eth_call", ({}, "pending"))
-    assert is_quick("eth_getLogs", ({"blockHash": "0x"},))
-    assert not is_quick("eth_getLogs", ({"fromBlock": "0x0"},))
-    assert not is_quick("eth_sendRawTransaction", ("0x",))
+    assert is_batchable("eth_call", ({}, "latest"))
+    assert not is_batchable("eth_call", ({}, "pending"))
+    assert is_batchable("eth_getLogs", ({"blockHash": "0x"},))
+    assert not is_batchable("eth_getLogs", ({"fromBlock": "0x0"},))
+    assert not is_batchable("eth_sendRawTransaction", ("0x",))

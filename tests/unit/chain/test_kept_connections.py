@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from hourglass.chain.endpoints.aiohttp_session import HttpAnswer, HttpSession, ServerDisconnectedError
+from hourglass.chain.endpoints.aiohttp_session import HttpResponse, HttpSession, ServerDisconnectedError
 from hourglass.chain.endpoints.http import open_rpc
 
 MOST = 100
@@ -61,13 +61,13 @@ async def test_an_answer_ends_by_its_length_its_last_chunk_or_its_connection() -
     until_closed = OK + b"Connection: close\r\n\r\nbody"
     async with answering(whole, chunked, until_closed, whole) as (session, url, counts):
         for _ in range(4):
-            assert await session.post(url, b"{}") == HttpAnswer(200, b"body")
+            assert await session.post(url, b"{}") == HttpResponse(200, b"body")
         assert counts == [3, 1]
 
 
 async def test_an_answer_that_is_too_long_is_not_read_to_its_end() -> None:
     async with answering(OK + b"Content-Length: 150\r\n\r\n" + bytes(150)) as (session, url, _):
-        assert await session.post(url, b"{}") == HttpAnswer(200, None)
+        assert await session.post(url, b"{}") == HttpResponse(200, None)
 
 
 async def test_a_connection_that_ends_before_its_answer_is_told_as_such() -> None:
@@ -99,4 +99,4 @@ async def test_a_connection_whose_request_outlasts_the_close_is_closed_after_it(
         while not counts:
             await asyncio.sleep(0)
         await session.close()
-        assert await asked == HttpAnswer(200, b"body")
+        assert await asked == HttpResponse(200, b"body")

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.endpoints.lag import LATE_COUNTS_S, LEAST_LAG_S, LateBlocks, check_lag
+from hourglass.chain.endpoints.lag import LATE_BLOCK_EXPIRY_S, MIN_LAG_S, BlockDelayTracker, check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import Block
@@ -38,7 +38,7 @@ class Node:
         raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
 
 
-async def lags(node: Node, late: LateBlocks | None = None, now: float = NOW) -> bool:
+async def lags(node: Node, late: BlockDelayTracker | None = None, now: float = NOW) -> bool:
     try:
         await check_lag(node, node.newest, now, LagLimit(), late)
     except ChainError as error:
@@ -54,9 +54,9 @@ async def lags(node: Node, late: LateBlocks | None = None, now: float = NOW) -> 
         (12, 48, False),
         (12, 61, True),
         (12, 50 * 12, True),
-        (2, LEAST_LAG_S, False),
+        (2, MIN_LAG_S, False),
         (2, 50 * 2, True),
-        (0.25, LEAST_LAG_S + 1, True),
+        (0.25, MIN_LAG_S + 1, True),
         (900, 3_600, False),
     ],
     ids=str,
@@ -74,20 +74,20 @@ async def test_a_node_that_begins_to_synchronise_lags() -> None:
 
 @pytest.mark.parametrize("clock_behind_s", [0, 90 * DAY_S], ids=["", "of a fork"])
 async def test_a_local_chain_mines_when_asked_and_may_have_an_old_clock(clock_behind_s: int) -> None:
-    late, now = LateBlocks(), float(NOW)
+    late, now = BlockDelayTracker(), float(NOW)
     for number, pause_s in enumerate((1, 1, DAY_S, 5, 3_600, 1), start=1):
         newest = block(number, now - clock_behind_s)
         for looked_s in (1, pause_s):
-            late.note(newest, now + looked_s)
+            late.record_head(newest, now + looked_s)
             assert not await lags(Node(newest, 1, "anvil/v1.5.0"), late, now + looked_s)
         now += pause_s + 1
 
 
 async def test_an_endpoint_of_a_local_chain_lags_once_it_shows_new_blocks_late() -> None:
-    late = LateBlocks()
+    late = BlockDelayTracker()
     for second in range(100):
         lag_s = 0 if second < 20 else 50
         newest = block(1_000 + second - lag_s, NOW + second - lag_s)
-        late.note(newest, NOW + second)
+        late.record_head(newest, NOW + second)
         assert await lags(Node(newest, 1, "anvil/v1.5.0"), late, NOW + second) is (second >= 20)
-    assert not await lags(Node(newest, 1, "anvil/v1.5.0"), late, NOW + 100 + LATE_COUNTS_S)
+    assert not await lags(Node(newest, 1, "anvil/v1.5.0"), late, NOW + 100 + LATE_BLOCK_EXPIRY_S)

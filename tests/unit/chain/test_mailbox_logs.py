@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import NOT_UNDERSTOOD, named
+from hourglass.chain.decoding import DECODING_ERRORS, decode_log
 from hourglass.chain.tasks.mailbox import task_event
-from hourglass.chain.tasks.open_tasks import TaskBook
+from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskCreated
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 
@@ -40,7 +40,7 @@ def log_of(deadline: int, payload: bytes = b"payload") -> dict[str, Any]:
 
 
 def read(log: dict[str, Any]) -> object:
-    known = named(MAILBOX, log)
+    known = decode_log(MAILBOX, log)
     return None if known is None else task_event(*known)
 
 
@@ -49,7 +49,7 @@ def test_a_deadline_beyond_every_clock_is_open_until_then() -> None:
     event = read(log_of(FARTHEST))
     assert isinstance(event, TaskCreated)
     assert event.deadline == FARTHEST
-    book = TaskBook()
+    book = TaskIndex()
     book.add(BlockNumber(1), event)
     assert book.open_tasks(NEVER) == (event,)
     assert book.open_tasks(ChainTime(FARTHEST)) == (event,)
@@ -86,11 +86,11 @@ def another_event(log: dict[str, Any]) -> dict[str, Any]:
     ids=lambda spoil: spoil.__name__,
 )
 def test_what_is_no_log_of_a_task_is_no_task(spoil: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
-    with suppress(*NOT_UNDERSTOOD):
+    with suppress(*DECODING_ERRORS):
         assert read(spoil(log_of(1))) is None
 
 
 @given(st.binary(max_size=400))
 def test_any_bytes_as_a_task_s_log_are_survived(data: bytes) -> None:
-    with suppress(*NOT_UNDERSTOOD):
+    with suppress(*DECODING_ERRORS):
         assert isinstance(read(log_of(1) | {"data": "0x" + data.hex()}), TaskCreated)

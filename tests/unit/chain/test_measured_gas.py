@@ -15,7 +15,7 @@ from hourglass.chain.transactions.measured_gas import (
     execution_gas,
     submission_gas,
 )
-from hourglass.chain.transactions.storage_costs import USUAL, StoragePrices
+from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 
 SNAPSHOT = json.loads((Path(__file__).parents[3] / "contracts" / "snapshots" / "gas.json").read_text("utf-8"))
 TOLERANCE = 0.05
@@ -39,16 +39,18 @@ def test_a_figure_is_near_what_was_measured(figure: int, measured: str) -> None:
 
 
 def test_a_submission_costs_more_for_each_phase_that_it_starts_and_for_sharing_out_a_fee() -> None:
-    assert submission_gas(USUAL, 0, False) == SUBMIT.gas
-    assert submission_gas(USUAL, 2, False) - submission_gas(USUAL, 1, False) == START.gas
-    assert submission_gas(USUAL, 0, True) - submission_gas(USUAL, 0, False) == SETTLE.gas
+    assert submission_gas(STANDARD_PRICES, 0, False) == SUBMIT.gas
+    assert submission_gas(STANDARD_PRICES, 2, False) - submission_gas(STANDARD_PRICES, 1, False) == START.gas
+    assert submission_gas(STANDARD_PRICES, 0, True) - submission_gas(STANDARD_PRICES, 0, False) == SETTLE.gas
 
 
 def test_where_storage_is_dear_each_new_slot_costs_the_difference() -> None:
-    dearer = AMSTERDAM.slot - USUAL.slot
-    assert execution_gas(AMSTERDAM, 1) - execution_gas(USUAL, 1) == 2 * dearer
-    assert submission_gas(AMSTERDAM, 3, True) - submission_gas(USUAL, 3, True) == (1 + 3 + 1) * dearer
-    assert submission_gas(AMSTERDAM, 0, False, 4) - submission_gas(USUAL, 0, False, 4) == dearer
+    dearer = AMSTERDAM.slot - STANDARD_PRICES.slot
+    assert execution_gas(AMSTERDAM, 1) - execution_gas(STANDARD_PRICES, 1) == 2 * dearer
+    assert (
+        submission_gas(AMSTERDAM, 3, True) - submission_gas(STANDARD_PRICES, 3, True) == (1 + 3 + 1) * dearer
+    )
+    assert submission_gas(AMSTERDAM, 0, False, 4) - submission_gas(STANDARD_PRICES, 0, False, 4) == dearer
 
 
 @pytest.mark.parametrize(
@@ -56,11 +58,15 @@ def test_where_storage_is_dear_each_new_slot_costs_the_difference() -> None:
 )
 def test_ecdsa_keys_cost_what_eigenlayer_s_verifier_takes(keys: int, measured: int) -> None:
     """Of its `verifyCertificate`, by so many keys of as many members (eigenlayer-contracts f84a5151)."""
-    verified = submission_gas(USUAL, 0, False, keys) - ECDSA_SUBMIT.gas
+    verified = submission_gas(STANDARD_PRICES, 0, False, keys) - ECDSA_SUBMIT.gas
     assert verified == pytest.approx(measured, rel=0.1)
-    assert submission_gas(USUAL, 0, False, 3) < SUBMIT.gas < submission_gas(USUAL, 0, False, 4)
+    assert (
+        submission_gas(STANDARD_PRICES, 0, False, 3)
+        < SUBMIT.gas
+        < submission_gas(STANDARD_PRICES, 0, False, 4)
+    )
 
 
 def test_an_execution_costs_more_for_each_further_phase_that_starts_at_once() -> None:
-    assert execution_gas(USUAL, 1) == EXECUTE.gas
-    assert execution_gas(USUAL, 3) - execution_gas(USUAL, 2) == START.gas
+    assert execution_gas(STANDARD_PRICES, 1) == EXECUTE.gas
+    assert execution_gas(STANDARD_PRICES, 3) - execution_gas(STANDARD_PRICES, 2) == START.gas

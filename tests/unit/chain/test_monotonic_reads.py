@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.endpoints.monotonic_reads import LAG_S, PATIENCE_S, MonotonicReads
+from hourglass.chain.endpoints.monotonic_reads import MAX_NODE_LAG_S, RETRY_TIMEOUT_S, MonotonicReads
 from hourglass.chain.endpoints.provider_errors import lacks_block
-from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, seconds_in
+from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, parse_retry_after
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
@@ -88,7 +88,7 @@ def test_a_chain_that_has_gone_back_is_followed_after_a_while() -> None:
         await reads.request("eth_getBlockByNumber", "latest", False)
         provider.heads = [5]
         assert await reads.request("eth_call", {}, "latest") == 5
-        assert LAG_S <= asyncio.get_running_loop().time() <= 2 * LAG_S
+        assert MAX_NODE_LAG_S <= asyncio.get_running_loop().time() <= 2 * MAX_NODE_LAG_S
 
     run_simulated(main, seed=1)
 
@@ -115,7 +115,7 @@ def test_an_endpoint_that_never_answers_fails_at_once_before_money_is_spent_and_
         assert clock.time() == 0
         with pytest.raises(ChainError):
             await reads.request("eth_sendRawTransaction", "0x")
-        assert PATIENCE_S / 2 < clock.time() <= PATIENCE_S
+        assert RETRY_TIMEOUT_S / 2 < clock.time() <= RETRY_TIMEOUT_S
 
     run_simulated(main, seed=1)
 
@@ -138,7 +138,7 @@ def test_other_refusals_are_not_about_a_block(message: str) -> None:
 
 
 def test_a_pause_is_asked_for_in_seconds_or_as_a_date() -> None:
-    assert seconds_in("120") == 120
-    assert seconds_in("Wed, 21 Oct 2015 07:28:00 GMT") == 0
-    assert seconds_in("Wed, 21 Oct 2099 07:28:00 GMT") > 10**9
-    assert seconds_in("soon") == seconds_in("") == seconds_in("-3") == 0
+    assert parse_retry_after("120") == 120
+    assert parse_retry_after("Wed, 21 Oct 2015 07:28:00 GMT") == 0
+    assert parse_retry_after("Wed, 21 Oct 2099 07:28:00 GMT") > 10**9
+    assert parse_retry_after("soon") == parse_retry_after("") == parse_retry_after("-3") == 0

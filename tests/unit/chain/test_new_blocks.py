@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 
-from hourglass.chain.endpoints.new_blocks import Heads
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.port import Block
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.errors import ChainError
@@ -66,7 +66,7 @@ def followed(chain: Chain, change: Callable[[], Awaitable[None]] | None = None) 
     """For an hour: how long after each block it is known."""
 
     async def main() -> list[float]:
-        heads, delays = Heads([chain.announce]), []
+        heads, delays = HeadNotifier([chain.announce]), []
         changing = asyncio.ensure_future(change()) if change else None
         try:
             async with (

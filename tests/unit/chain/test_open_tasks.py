@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from hourglass.certificate.digests import inputs_hash, message_hash, task_message_hash
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind
-from hourglass.chain.tasks.as_phase import definition_of, slot_of, started_by, view_of
-from hourglass.chain.tasks.open_tasks import TaskBook
+from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, slot_of, view_of
+from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskCreated, TaskEvent, TaskHash, TaskStatus, TaskVerified, TaskView
 from hourglass.workflow.events import MAX_REWIND_BLOCKS
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -43,12 +43,12 @@ def verified(number: int) -> TaskVerified:
     )
 
 
-def open_in(book: TaskBook, at: int = 500) -> list[int]:
+def open_in(book: TaskIndex, at: int = 500) -> list[int]:
     return [task.task_hash[0] for task in book.open_tasks(ChainTime(at))]
 
 
 def test_a_task_is_open_until_it_is_answered_or_its_time_is_over() -> None:
-    book = TaskBook()
+    book = TaskIndex()
     for number in (1, 2, 3):
         book.add(BlockNumber(number), created(number, ChainTime(1_000 * number)))
     assert open_in(book) == [1, 2, 3]
@@ -61,7 +61,7 @@ def test_a_task_is_open_until_it_is_answered_or_its_time_is_over() -> None:
 
 
 def test_an_answer_that_a_reorg_removes_opens_the_task_again() -> None:
-    book = TaskBook()
+    book = TaskIndex()
     book.add(BlockNumber(10), created(1))
     book.add(BlockNumber(11), created(2))
     book.add(BlockNumber(12), verified(1))
@@ -74,7 +74,7 @@ def test_an_answer_that_a_reorg_removes_opens_the_task_again() -> None:
 
 
 def test_what_is_over_is_forgotten_once_no_reorg_can_bring_it_back() -> None:
-    book = TaskBook()
+    book = TaskIndex()
     for number in (1, 2, 3):
         book.add(BlockNumber(number), created(number, ChainTime(10_000 if number == 3 else 1_000)))
     book.add(BlockNumber(4), verified(1))
@@ -95,7 +95,7 @@ def test_what_is_over_is_forgotten_once_no_reorg_can_bring_it_back() -> None:
 
 
 def test_a_false_time_that_an_endpoint_told_once_costs_no_task() -> None:
-    book = TaskBook()
+    book = TaskIndex()
     book.add(BlockNumber(1), created(1))
     book.add(BlockNumber(2 + MAX_REWIND_BLOCKS), created(2))
     assert open_in(book, 1_000_000) == []
@@ -103,7 +103,7 @@ def test_a_false_time_that_an_endpoint_told_once_costs_no_task() -> None:
 
 
 def test_an_answer_to_a_task_from_before_the_first_block_changes_nothing() -> None:
-    book = TaskBook()
+    book = TaskIndex()
     book.add(BlockNumber(1), verified(1))
     assert open_in(book) == []
 
@@ -116,7 +116,7 @@ histories = st.lists(st.tuples(st.integers(1, 5), st.integers(0, 2)), max_size=2
 def test_after_a_rewind_it_is_as_if_what_was_removed_had_never_happened(
     steps: list[tuple[int, int]], cut: int
 ) -> None:
-    whole, part, block = TaskBook(), TaskBook(), 0
+    whole, part, block = TaskIndex(), TaskIndex(), 0
     turns: Counter[int] = Counter()
     for number, gap in steps:
         block += gap
@@ -141,7 +141,7 @@ VIEW = TaskView(
 
 
 def test_a_task_is_an_immediate_phase_of_the_same_operator_set_table_and_deadline() -> None:
-    view, definition, started = view_of(VIEW), definition_of(VIEW), started_by(created(1))
+    view, definition, started = view_of(VIEW), definition_of(VIEW), as_phase_started(created(1))
     assert definition.phase_type is view.phase_type is PhaseType.IMMEDIATE
     assert not PLANS[view.phase_type].observes
     assert definition.consensus_threshold == view.consensus_threshold == 6_667

@@ -10,11 +10,11 @@ from random import Random
 
 import pytest
 
-from hourglass.chain.endpoints.new_blocks import Heads
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.poll_schedule import PollSchedule
-from hourglass.chain.watcher import UNCHECKED_S, HeadAdvanced, Reorged, watch
-from hourglass.devtools.bench.rpc import FAST, STEADY, UNEVEN, Pace, event_delays
+from hourglass.chain.watcher import IDLE_HASH_CHECK_S, HeadAdvanced, Reorged, watch
+from hourglass.devtools.bench.rpc import FAST, STEADY, UNEVEN, BlockTiming, event_delays
 from hourglass.testing.paced_chain import PacedChain, PacedEvent
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber
@@ -35,12 +35,12 @@ def follow(
     seconds: float,
     meanwhile: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0),
     confirmations: int = 0,
-    heads: Heads | None = None,
+    heads: HeadNotifier | None = None,
 ) -> Seen:
     async def main() -> Seen:
         seen, changing = Seen(), asyncio.ensure_future(meanwhile())
         await asyncio.sleep(chain.block_s)
-        following = watch(chain, BlockNumber(0), 1.0, confirmations, heads or Heads())
+        following = watch(chain, BlockNumber(0), 1.0, confirmations, heads or HeadNotifier())
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds), aclosing(following):
                 async for news in following:
@@ -64,14 +64,14 @@ def follow(
 
 
 @pytest.mark.parametrize(("pace", "most"), [(STEADY, 18_000), (UNEVEN, 24_000), (FAST, 196_000)])
-def test_idle_follower_makes_few_requests(pace: Pace, most: int) -> None:
+def test_idle_follower_makes_few_requests(pace: BlockTiming, most: int) -> None:
     chain, seconds = pace.chain(), min(3_000 * pace.block_s, 7_200)
     follow(chain, seconds)
     assert chain.requests.total() * DAY_S / seconds < most
 
 
 @pytest.mark.parametrize(("pace", "round_trips"), [(STEADY, 2), (UNEVEN, 2), (FAST, 3)])
-def test_delay_is_within_250_ms_of_plain_polling(pace: Pace, round_trips: int) -> None:
+def test_delay_is_within_250_ms_of_plain_polling(pace: BlockTiming, round_trips: int) -> None:
     delays = run_simulated(partial(event_delays, pace, 1_000 * pace.block_s), 0)
     plain_s = 0.5 + (round_trips - 0.5) * pace.chain().round_trip_s
     assert statistics.mean(delays) < plain_s + 0.25
@@ -98,7 +98,7 @@ def test_fast_chain_delivers_the_canonical_events_through_reorgs(
     assert seen.events == seen.canonical
 
 
-@pytest.mark.parametrize(("at_s", "within_s"), [(30, 2), (100, UNCHECKED_S + 4)])
+@pytest.mark.parametrize(("at_s", "within_s"), [(30, 2), (100, IDLE_HASH_CHECK_S + 4)])
 def test_reorg_that_removes_an_event_is_noticed_on_an_idle_fast_chain(at_s: int, within_s: int) -> None:
     chain = FAST.chain(has_event=lambda number, fork: (number, fork) == (140, 0))
 
@@ -126,7 +126,7 @@ def test_announced_blocks_of_a_fast_chain_are_read_together() -> None:
             await asyncio.sleep(0.2)
             yield BlockNumber(chain.newest)
 
-    follow(chain, 120, heads=Heads([announce]))
+    follow(chain, 120, heads=HeadNotifier([announce]))
     assert chain.requests["head"] < 0.6 * 120 / 0.2
 
 
@@ -159,7 +159,7 @@ def test_spell_of_late_blocks_does_not_delay_later_ones() -> None:
 
     async def main() -> None:
         await asyncio.sleep(1)
-        async with aclosing(watch(chain, BlockNumber(0), 1.0, heads=Heads())) as following:
+        async with aclosing(watch(chain, BlockNumber(0), 1.0, heads=HeadNotifier())) as following:
             async for news in following:
                 assert isinstance(news, HeadAdvanced)
                 if news.block.number > 50:

@@ -14,11 +14,11 @@ from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import CAPPED_S, DAY_S, Budget, Spending
+from hourglass.chain.transactions.spending import CAPPED_COOLDOWN_S, DAY_S, Budget, Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -56,10 +56,10 @@ def played(
 
         sender = TransactionSender(
             model,  # type: ignore[arg-type]
-            STRANGER,
+            THIRD_PARTY,
             timeout_s=25.0,
             nonces=NonceTracker(patience_s=PATIENCE_S, settle_s=3.0),
-            spending=Spending(max_fee_gwei=100, for_strangers=Budget(limit)),
+            spending=Spending(max_fee_gwei=100, third_party_budget=Budget(limit)),
         )
         mining = asyncio.create_task(mine())
         await scenario(model, sender)
@@ -71,14 +71,14 @@ def played(
 def test_strangers_end_at_half_the_limit_those_who_pay_at_the_limit_and_creators_nowhere() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await sender.send(closing(1), Cause.STRANGER)
-        assert sender.spending.strangers_wei == COST
+        assert sender.spending.third_party_wei == COST
         await refused(sender, closing(2))
         for number in (3, 4):
             await sender.send(closing(number), Cause.PAYING_STRANGER)
         await refused(sender, closing(5), Cause.PAYING_STRANGER)
         for number in range(5, 15):
             await sender.send(closing(number))
-        assert sender.spending.strangers_wei == 3 * COST
+        assert sender.spending.third_party_wei == 3 * COST
         await asyncio.sleep(DAY_S)
         await sender.send(closing(2), Cause.STRANGER)
 
@@ -92,7 +92,7 @@ def test_a_refused_flood_takes_no_requests() -> None:
         for number in range(100):
             await refused(sender, closing(number))
         assert model.failing == 1, "nobody has asked"
-        await asyncio.sleep(CAPPED_S)
+        await asyncio.sleep(CAPPED_COOLDOWN_S)
         model.failing = 0
         await refused(sender, closing(1))
 
@@ -111,12 +111,12 @@ def test_what_a_schedule_pays_back_costs_nothing_and_a_start_that_reverts_does()
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await sender.send(StartOccurrence(schedule, b"paid"), Cause.PAYING_STRANGER)
-        assert sender.spending.strangers_wei == 0
+        assert sender.spending.third_party_wei == 0
         await sender.send(StartOccurrence(schedule, b"unpaid", is_paid=False), Cause.STRANGER)
-        assert sender.spending.strangers_wei == COST
+        assert sender.spending.third_party_wei == COST
         with pytest.raises(RevertedError):
             await sender.send(reverts, Cause.PAYING_STRANGER)
-        assert sender.spending.strangers_wei == 2 * COST
+        assert sender.spending.third_party_wei == 2 * COST
 
     played(scenario, 10 * OFFERED, kind=OwnerIsFaster)
 
@@ -130,7 +130,7 @@ def test_a_free_transaction_that_gets_too_dear_is_cancelled_for_those_behind_it(
         model.base_fee_wei = 10 * GWEI
         await asyncio.sleep(PATIENCE_S + 3.0)
         await free
-        assert model.pool[0].call == CallContract(STRANGER.address, b"")
+        assert model.pool[0].call == CallContract(THIRD_PARTY.address, b"")
         for _ in range(10):
             await asyncio.sleep(PATIENCE_S)
             model.mine()
@@ -151,7 +151,7 @@ def test_a_reorg_counts_nothing_twice(sent: list[Cause], depth: int) -> None:
         await asyncio.sleep(5.0)
         await sender.send(closing(100))
         await asyncio.sleep(5.0)
-        assert sender.spending.strangers_wei == COST * sum(cause is not Cause.CREATOR for cause in sent)
+        assert sender.spending.third_party_wei == COST * sum(cause is not Cause.CREATOR for cause in sent)
 
     played(scenario, 100 * OFFERED)
 

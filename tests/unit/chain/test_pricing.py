@@ -4,8 +4,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.chain.calls import FeeQuote
-from hourglass.chain.gas_limits import GAS_CAP, MOST_SIMULATED
-from hourglass.chain.transactions.pricing import as_refunded, bumped, outbidding, plan, refunded_tip
+from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
+from hourglass.chain.transactions.pricing import bump_fees, cap_tip_to_refund, outbid_fees, plan, refunded_tip
 from hourglass.chain.transactions.spending import DAY_S, Budget
 
 WEI = st.integers(0, 10**15)
@@ -24,11 +24,11 @@ def test_an_offer_outlasts_a_doubling_of_the_base_fee(base: int, priority: int) 
     assert offer.max_priority_fee_per_gas_wei == priority
 
 
-@given(st.integers(21_000, MOST_SIMULATED), st.integers(0, 2**64))
+@given(st.integers(21_000, MAX_SIMULATION_GAS), st.integers(0, 2**64))
 def test_gas_has_a_margin_above_the_estimate_and_the_nonce_is_as_told(gas: int, nonce: int) -> None:
     offer = plan(nonce, gas, FeeQuote(1, 1), 10**12)
     assert offer.nonce == nonce
-    assert offer.gas_limit == min(gas * 5 // 4, GAS_CAP if gas <= GAS_CAP else MOST_SIMULATED)
+    assert offer.gas_limit == min(gas * 5 // 4, GAS_CAP if gas <= GAS_CAP else MAX_SIMULATION_GAS)
 
 
 def test_the_limit_exceeds_what_may_be_executed_only_for_a_call_that_needs_it() -> None:
@@ -41,7 +41,7 @@ def test_a_raised_offer_is_one_that_nodes_take_and_never_above_the_cap(
     base: int, priority: int, later_base: int, later_priority: int, cap: int
 ) -> None:
     before = plan(3, 21_000, FeeQuote(base, priority), cap)
-    after = bumped(before, 21_000, FeeQuote(later_base, later_priority), cap)
+    after = bump_fees(before, 21_000, FeeQuote(later_base, later_priority), cap)
     if after is None:
         assert (
             before.max_fee_per_gas_wei * 11 > cap * 10 - 20
@@ -63,7 +63,7 @@ def test_outbidding_rises_to_the_cap_and_then_ends(base: int, priority: int, cap
     quote = FeeQuote(base, priority)
     offer = plan(0, 21_000, quote, cap)
     for _ in range(60):
-        higher = outbidding(offer, 21_000, quote, cap)
+        higher = outbid_fees(offer, 21_000, quote, cap)
         if higher is None:
             break
         assert higher.max_fee_per_gas_wei > offer.max_priority_fee_per_gas_wei
@@ -106,6 +106,6 @@ def test_a_day_of_many_transactions_is_counted_whole_in_little_memory() -> None:
 
 @given(st.integers(0, 10**12), st.integers(0, 10**12))
 def test_what_can_wait_offers_no_more_of_a_tip_than_contracts_refund(base: int, priority: int) -> None:
-    offered = as_refunded(FeeQuote(base, priority)).priority_fee_wei
+    offered = cap_tip_to_refund(FeeQuote(base, priority)).priority_fee_wei
     assert offered == min(priority, refunded_tip(base))
     assert 10**8 <= refunded_tip(base) <= 2 * 10**9

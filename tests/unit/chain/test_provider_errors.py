@@ -8,12 +8,16 @@ import samples
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.provider_errors import holds_it_already, least_tip_wei, pool_refusal
+from hourglass.chain.endpoints.provider_errors import (
+    is_already_known,
+    mempool_rejection_reason,
+    parse_min_tip_wei,
+)
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.chain_under_test import THIRD_PARTY
 
 
 @pytest.mark.parametrize(
@@ -52,8 +56,8 @@ from hourglass.testing.chain_under_test import STRANGER
     ],
 )
 def test_each_client_s_words_have_a_reason(words: str, reason: Reason) -> None:
-    assert pool_refusal(words) is reason
-    assert not holds_it_already(words)
+    assert mempool_rejection_reason(words) is reason
+    assert not is_already_known(words)
 
 
 @pytest.mark.parametrize(
@@ -66,7 +70,7 @@ def test_each_client_s_words_have_a_reason(words: str, reason: Reason) -> None:
     ids=["geth", "no number", "none named"],
 )
 def test_the_least_tip_is_read_where_it_is_named(words: str, least: int) -> None:
-    assert least_tip_wei(words) == least
+    assert parse_min_tip_wei(words) == least
 
 
 @pytest.mark.parametrize(
@@ -80,7 +84,7 @@ def test_the_least_tip_is_read_where_it_is_named(words: str, least: int) -> None
     ],
 )
 def test_a_transaction_that_the_pool_has_is_no_refusal(words: str) -> None:
-    assert holds_it_already(words)
+    assert is_already_known(words)
 
 
 async def test_a_transaction_is_not_refused_while_nobody_can_say_whether_it_is_mined() -> None:
@@ -97,4 +101,4 @@ async def test_a_transaction_is_not_refused_while_nobody_can_say_whether_it_is_m
     machine = load_contract("WorkflowStateMachine")
     chain = EvmChain(HasJustMined(), samples.CHAIN_ID, samples.MACHINE, machine)
     plan = TransactionPlan(0, 100_000, 2, 1)
-    assert len(await chain.send(CallContract(samples.MACHINE, b""), plan, STRANGER)) == 32
+    assert len(await chain.send(CallContract(samples.MACHINE, b""), plan, THIRD_PARTY)) == 32

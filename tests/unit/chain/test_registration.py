@@ -35,6 +35,6 @@ async def test_a_registration_that_breaks_off_says_so_and_is_finished_by_what_is
         assert await world.chain.hash_only_phases(found.workflow_id) == {FIRST}
         assert await match_storage(sender, found.workflow_id, HASHED) == 0
 
-        await world.executed(found.workflow_id)
+        await world.execute(found.workflow_id)
         assert await match_storage(sender, found.workflow_id, HASHED) == 0
         assert await match_storage(sender, found.workflow_id, TWO_PHASES) is None

@@ -28,7 +28,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import DAY_S, Budget, Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, TxHash, WorkflowId
 
@@ -123,9 +123,9 @@ def impatient_sender(
 ) -> TransactionSender:
     return TransactionSender(
         model,  # type: ignore[arg-type]
-        STRANGER,
+        THIRD_PARTY,
         timeout_s=timeout_s,
-        nonces=NonceTracker(patience_s=patience_s, look_s=LOOK_S, settle_s=SETTLE_S),
+        nonces=NonceTracker(patience_s=patience_s, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         spending=Spending(max_fee_gwei=CAP_GWEI, budget=Budget(budget)),
     )
 
@@ -254,7 +254,7 @@ def test_a_transaction_that_became_pointless_is_cancelled_if_another_waits_behin
         with pytest.raises(RevertedError) as refused:
             await pointless
         assert refused.value.reason is Reason.ALREADY_DECIDED
-        assert model.pool[0].call == CallContract(STRANGER.address, b"")
+        assert model.pool[0].call == CallContract(THIRD_PARTY.address, b"")
         model.mine()
         assert (await behind).succeeded
 
@@ -361,7 +361,7 @@ def test_what_a_rollup_charges_for_data_counts_towards_the_day_s_budget() -> Non
                 "l1Fee": hex(GWEI * GWEI),
                 "logs": [],
             }
-            return receipt_of(load_contract("WorkflowStateMachine"), STRANGER.address, logged)
+            return receipt_of(load_contract("WorkflowStateMachine"), THIRD_PARTY.address, logged)
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(CALLS[0]))
@@ -629,11 +629,11 @@ def test_what_another_aggregator_has_in_the_pool_is_not_sent_again_unless_it_is_
 
 def test_many_that_wait_at_once_look_as_often_as_one() -> None:
     class Counts(AccountModel):
-        looks = 0
+        rechecks = 0
 
         async def mined_nonce(self, address: Address) -> int:
             if len(self.pool) == len(many):
-                Counts.looks += 1
+                Counts.rechecks += 1
                 await asyncio.sleep(0.2)
             return await AccountModel.mined_nonce(self, address)
 
@@ -642,7 +642,7 @@ def test_many_that_wait_at_once_look_as_often_as_one() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         waiting = [asyncio.create_task(sender.send(call)) for call in many]
         await asyncio.sleep(10.0)
-        assert 3 <= Counts.looks <= 10 / LOOK_S + 1
+        assert 3 <= Counts.rechecks <= 10 / LOOK_S + 1
         model.mine()
         assert all(receipt.succeeded for receipt in await asyncio.gather(*waiting))
 
@@ -673,10 +673,10 @@ def test_many_that_wait_for_a_block_leave_an_endpoint_s_rate_limit_to_others() -
 
 def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> None:
     class Counts(AccountModel):
-        looks = 0
+        rechecks = 0
 
         async def mined_nonce(self, address: Address) -> int:
-            Counts.looks += 1
+            Counts.rechecks += 1
             return await AccountModel.mined_nonce(self, address)
 
     many = [CallContract(Address(b"\x07" * 20), bytes([number])) for number in range(40)]
@@ -685,9 +685,9 @@ def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> N
         model.occupy()
         waiting = [asyncio.create_task(sender.send(call)) for call in many]
         await asyncio.sleep(3.0)
-        Counts.looks = 0
+        Counts.rechecks = 0
         await asyncio.sleep(10.0)
-        assert 3 <= Counts.looks <= 10 / LOOK_S + 1
+        assert 3 <= Counts.rechecks <= 10 / LOOK_S + 1
         while not all(one.done() for one in waiting):
             await asyncio.sleep(LOOK_S)
             model.mine()

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from hourglass.chain.endpoints.shared_reads import JointReads
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ async def test_who_needs_a_current_answer_joins_no_read_that_has_begun(
         await may_answer.wait()
         return seen
 
-    reads = JointReads[None, str](is_current)
+    reads = CoalescedReads[None, str](is_current)
     at_once = [asyncio.create_task(reads.read(None, read)) for _ in range(2)]
     await asyncio.sleep(0.01)
     state = "new"

@@ -9,7 +9,7 @@ from ecdsa_cases import EcdsaCase, ecdsa_table_of
 
 from hourglass.certificate.certification import signers_of
 from hourglass.chain.codec import load_contract
-from hourglass.chain.submitted_certificate import certificate_in
+from hourglass.chain.submitted_certificate import extract_certificate
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Attempt, MessageHash, PhaseIndex, Round, StakeWeight
 
@@ -35,7 +35,7 @@ def test_the_signers_are_those_of_the_certificate_also_where_another_contract_pa
     one: Case | EcdsaCase,
 ) -> None:
     for data in (calldata(one), b"batch" + calldata(one) + bytes(40)):
-        found = certificate_in(data, COMPLETED, ABOUT, one.table, BACKEND)
+        found = extract_certificate(data, COMPLETED, ABOUT, one.table, BACKEND)
         assert found == one.certificate
         assert found is not None
         whom = {one.table.operators[number].address for number in one.signers}
@@ -45,7 +45,7 @@ def test_the_signers_are_those_of_the_certificate_also_where_another_contract_pa
 @pytest.mark.parametrize("one", CASES, ids=["BN254", "ECDSA"])
 def test_what_does_not_verify_or_is_about_something_else_is_no_certificate(one: Case | EcdsaCase) -> None:
     def found(data: bytes, about: MessageHash = ABOUT) -> object:
-        return certificate_in(data, COMPLETED, about, one.table, BACKEND)
+        return extract_certificate(data, COMPLETED, about, one.table, BACKEND)
 
     assert found(calldata(one), MessageHash(b"\xcd" * 32)) is None
     assert found(calldata(one, replace(COMPLETED, phase_index=PhaseIndex(1)))) is None

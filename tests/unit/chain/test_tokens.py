@@ -22,10 +22,10 @@ CURRENCIES = st.builds(Currency, st.just(TOKEN), st.just("TOK"), st.integers(0, 
 
 @given(CURRENCIES, AMOUNTS)
 def test_an_amount_that_is_shown_is_read_back_to_the_last_digit(currency: Currency, amount: int) -> None:
-    number, symbol = currency.shown(amount).split()
+    number, symbol = currency.format_amount(amount).split()
     assert symbol == "TOK"
     assert "E" not in number
-    assert currency.parsed(number) == amount
+    assert currency.parse_amount(number) == amount
 
 
 @pytest.mark.parametrize(
@@ -39,13 +39,13 @@ def test_an_amount_that_is_shown_is_read_back_to_the_last_digit(currency: Curren
     ],
 )
 def test_ether_is_shown_in_whole_ones(amount: int, shown: str) -> None:
-    assert ETHER.shown(amount) == shown
+    assert ETHER.format_amount(amount) == shown
 
 
 @pytest.mark.parametrize("text", ["", "x", "-1", "0.0000000000000000001", "nan", "inf", "1 ETH"])
 def test_what_is_no_amount_is_refused(text: str) -> None:
     with pytest.raises(ConfigError, match="is not an amount"):
-        ETHER.parsed(text)
+        ETHER.parse_amount(text)
 
 
 @dataclass
@@ -86,5 +86,5 @@ async def test_a_token_says_what_it_is_called_or_is_called_by_its_address() -> N
     assert await currency_of(endpoint(), TOKEN) == Currency(TOKEN, "TOK", 6)
     silent = await currency_of(endpoint(silent=True), TOKEN)
     assert silent.decimals == 0
-    assert str(TOKEN) in silent.shown(7)
+    assert str(TOKEN) in silent.format_amount(7)
     assert await currency_of(endpoint(silent=True), None) == ETHER

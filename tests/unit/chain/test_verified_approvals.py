@@ -6,9 +6,9 @@ from hourglass import approved_by, contract_approval
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.chain.approvals import MAX_CHECKS_PER_ACCOUNT, verified_approvals
 from hourglass.workflow import abi
-from hourglass.workflow.approval_encoding import CURVE_ORDER, normalized
+from hourglass.workflow.approval_encoding import CURVE_ORDER, normalize_signature
 from hourglass.workflow.identifiers import Address, Digest
-from hourglass.workflow.trigger_rules import watched_data
+from hourglass.workflow.trigger_rules import build_trigger_data
 
 SECRET, DIGEST = b"\x31" * 32, Digest(b"\x01" * 32)
 TEAM, BOARD, UNLISTED = (Address(bytes([number]) * 20) for number in (1, 2, 3))
@@ -22,9 +22,9 @@ def test_every_form_of_a_signature_is_normalized(parity: int) -> None:
     compact = r + (parity << 255 | s).to_bytes(32, "big")
     high_s = r + (CURVE_ORDER - s).to_bytes(32, "big") + bytes([28 - parity])
     for form in (standard, standard[:-1] + bytes([parity]), compact, high_s):
-        assert normalized(form) == standard
+        assert normalize_signature(form) == standard
     for other in (b"", standard[:-1] + b"\x02", b"\xff" * 64 + b"\x1b", contract_approval(TEAM, standard)):
-        assert normalized(other) == other
+        assert normalize_signature(other) == other
 
 
 async def test_junk_for_one_account_costs_bounded_calls_and_hides_no_other() -> None:
@@ -50,6 +50,6 @@ def test_a_trigger_includes_only_the_contracts_that_it_needs(required: int, cont
     }
     condition = approved_by(*valid.values(), required=required)
     (chosen,) = abi.decode(
-        ["bytes[]"], watched_data(condition, None, tuple(valid), lambda _: None, valid.get)
+        ["bytes[]"], build_trigger_data(condition, None, tuple(valid), lambda _: None, valid.get)
     )
     assert [valid[approval] for approval in chosen] == [*contracts, address_of(SECRET)]

@@ -24,7 +24,7 @@ class OldChain:
     world: ChainUnderTest
     endpoint: CountingChain
     workflow: RegisteredWorkflow
-    executed: list[ExecutionId] = field(default_factory=list)
+    execute: list[ExecutionId] = field(default_factory=list)
 
 
 @asynccontextmanager
@@ -35,25 +35,25 @@ async def old_chain() -> AsyncIterator[OldChain]:
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
         ledger.skip(BLOCKS)
-        which = await world.registered(TWO_PHASES)
+        which = await world.register_workflow(TWO_PHASES)
         workflow = await world.chain.workflow(which)
         assert workflow is not None
         old = OldChain(world, CountingChain(ledger), workflow)
         for number in range(10):
-            old.executed.append(await world.executed(which, b"%d" % number))
+            old.execute.append(await world.execute(which, b"%d" % number))
             ledger.skip(BLOCKS // 10)
         yield old
 
 
-def logs_asked(since: str | None = None, limit: int | None = None) -> timeline.Asked:
-    return timeline.Asked("0x", None, None, None, since, limit)
+def logs_asked(since: str | None = None, limit: int | None = None) -> timeline.TimelineQuery:
+    return timeline.TimelineQuery("0x", None, None, None, since, limit)
 
 
 async def test_logs_of_a_workflow_begin_with_its_latest_executions() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked(limit=2))
-        assert log.executions_of(old.workflow.workflow_id) == old.executed[-2:]
+        assert log.executions_of(old.workflow.workflow_id) == old.execute[-2:]
         assert old.endpoint.asked["events"] <= 2 * A_TENTH + FEW
 
 
@@ -61,7 +61,7 @@ async def test_logs_of_all_executions_need_no_block_from_before_the_registration
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked())
-        assert log.executions_of(old.workflow.workflow_id) == old.executed
+        assert log.executions_of(old.workflow.workflow_id) == old.execute
         assert old.endpoint.asked["events"] <= 10 * A_TENTH + FEW, "the first million blocks are not read"
 
 
@@ -69,7 +69,7 @@ async def test_logs_since_some_days_ago_read_these_days() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked("3d"))
-        assert log.executions_of(old.workflow.workflow_id) == old.executed[-1:]
+        assert log.executions_of(old.workflow.workflow_id) == old.execute[-1:]
         assert old.endpoint.asked["events"] <= 2 * A_TENTH + FEW
 
 
@@ -79,14 +79,14 @@ async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], b
         None, **{"workflow": None, "limit": 4, "since": None, "is_short": True} | options
     )
     log = EventLog(old.endpoint)
-    found, looked_back_to = await debug._latest(old.endpoint, log, cast(Any, None), asked)
+    found, looked_back_to = await debug._find_latest_timeouts(old.endpoint, log, cast(Any, None), asked)
     return [one.started.execution_id for one in found], looked_back_to is not None
 
 
 async def test_debug_looks_back_until_it_has_enough_timeouts() -> None:
     async with old_chain() as old:
         found, may_be_more = await timed_out(old, limit=2)
-        assert found == old.executed[-2:]
+        assert found == old.execute[-2:]
         assert may_be_more
         assert old.endpoint.asked["events"] <= 2 * A_TENTH + FEW
 
@@ -94,8 +94,8 @@ async def test_debug_looks_back_until_it_has_enough_timeouts() -> None:
 async def test_debug_looks_back_by_itself_for_a_million_blocks_and_further_if_told() -> None:
     async with old_chain() as old:
         found, may_be_more = await timed_out(old, limit=100)
-        assert found[-9:] == old.executed[-9:]
+        assert found[-9:] == old.execute[-9:]
         assert may_be_more
         assert old.endpoint.asked["events"] <= 10 * A_TENTH + FEW
-        assert await timed_out(old, limit=100, is_short=False) == (old.executed, False)
-        assert await timed_out(old, since="3d") == (old.executed[-1:], True)
+        assert await timed_out(old, limit=100, limit_lookback=False) == (old.execute, False)
+        assert await timed_out(old, since="3d") == (old.execute[-1:], True)

@@ -17,8 +17,8 @@ from pydantic import BaseModel
 import hourglass
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.common.signals import CLEAN_UP_S
-from hourglass.cli.config.loading import check_settings, given_by_text, given_to_node
+from hourglass.cli.common.signals import CLEANUP_TIMEOUT_S
+from hourglass.cli.config.loading import check_settings, parse_raw_settings, read_raw_node_settings
 from hourglass.cli.config.variables import PREFIX
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
@@ -61,7 +61,7 @@ def node(manifests: dict[str, Manifest]) -> Manifest:
 def settings(manifests: dict[str, Manifest]) -> BaseModel:
     """As the node reads them."""
     ((name, text),) = manifests["ConfigMap"]["data"].items()
-    return check_settings(given_by_text(text, Path(name)), PROGRAMS[name])
+    return check_settings(parse_raw_settings(text, Path(name)), PROGRAMS[name])
 
 
 def variables_of_image(target: str) -> dict[str, str]:
@@ -151,7 +151,7 @@ def test_a_node_takes_what_its_image_sets(helm: Helm, example: str, tmp_path: Pa
     target = "aggregator" if name == "aggregator.yaml" else "agent"
     environment = variables_of_image(target)
     assert "HOURGLASS_API" in environment
-    check_settings(given_to_node(tmp_path / name, PROGRAMS[name], environment), PROGRAMS[name])
+    check_settings(read_raw_node_settings(tmp_path / name, PROGRAMS[name], environment), PROGRAMS[name])
 
 
 @pytest.mark.parametrize("program", ["agent", "aggregator"])
@@ -160,7 +160,7 @@ async def test_a_pod_that_has_an_ipv6_address_alone_answers_its_probes(
 ) -> None:
     ((name, text),) = helm.render(program)["ConfigMap"]["data"].items()
     (tmp_path / name).write_text(text, "utf-8")
-    given = given_to_node(tmp_path / name, PROGRAMS[name], variables_of_image(program))
+    given = read_raw_node_settings(tmp_path / name, PROGRAMS[name], variables_of_image(program))
     api: ApiConfig = getattr(check_settings(given, PROGRAMS[name]), "api")  # noqa: B009
     assert api.port == node(helm.render(program))["ports"][0]["containerPort"]
     server = await asyncio.get_running_loop().create_server(asyncio.Protocol, api.host, await free_port())
@@ -257,7 +257,7 @@ def test_no_pod_may_more_than_kubernetes_strictest_standard_admits(helm: Helm, e
 
 @each_example
 def test_a_pod_has_the_time_that_its_node_takes_to_stop(helm: Helm, example: str) -> None:
-    assert pod(helm.render(example))["terminationGracePeriodSeconds"] > UNDER_WAY_S + CLEAN_UP_S
+    assert pod(helm.render(example))["terminationGracePeriodSeconds"] > UNDER_WAY_S + CLEANUP_TIMEOUT_S
 
 
 @each_example

@@ -11,7 +11,7 @@ import typer.main
 
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.signals import CLEAN_UP_S
+from hourglass.cli.common.signals import CLEANUP_TIMEOUT_S
 
 FOLDER = Path(__file__).parents[3] / "deploy" / "systemd"
 UNITS = tuple(sorted(path.name for path in FOLDER.glob("*.service")))
@@ -85,7 +85,7 @@ def test_what_no_restart_mends_is_not_restarted_and_all_else_is(unit: str) -> No
 
 @each_unit
 def test_a_node_has_the_time_that_it_takes_to_stop(unit: str) -> None:
-    assert int(service(unit)["TimeoutStopSec"]) > UNDER_WAY_S + CLEAN_UP_S
+    assert int(service(unit)["TimeoutStopSec"]) > UNDER_WAY_S + CLEANUP_TIMEOUT_S
 
 
 def test_each_unit_runs_as_a_user_of_its_own_that_is_made() -> None:

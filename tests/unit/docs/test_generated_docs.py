@@ -114,7 +114,11 @@ def test_a_notice_of_several_lines_and_its_parameters_are_read_with_their_own_er
         "utf-8",
     )
     one, two = generator.errors.errors_in(path)
-    assert (one.group, one.notice, one.parameters[0].words) == ("Group", "First line, second.", "What it is.")
+    assert (one.group, one.notice, one.parameters[0].introduction) == (
+        "Group",
+        "First line, second.",
+        "What it is.",
+    )
     assert (two.notice, two.signature) == ("", "Two(uint8)")
 
 

@@ -3,13 +3,13 @@
 from typing import get_args
 
 from hourglass.chain.calls import Call
-from hourglass.chain.tasks.port import StoreAbsent
+from hourglass.chain.tasks.port import CacheNonSigners
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
-CALL_TYPES = (*get_args(Call), StoreAbsent, DeliverResult, DeliverReport, StartOccurrence)
+CALL_TYPES = (*get_args(Call), CacheNonSigners, DeliverResult, DeliverReport, StartOccurrence)
 
 
 def test_repeatable_calls() -> None:

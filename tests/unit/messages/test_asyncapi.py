@@ -10,7 +10,7 @@ import yaml
 from jsonschema import Draft7Validator
 
 from messages.subjects import STREAMS, Subject
-from messages.wire import TABLES
+from messages.wire import MESSAGE_CODECS
 
 ROOT = Path(__file__).parents[3]
 STANDARD = ROOT / "node_modules" / "@asyncapi" / "specs" / "schemas" / "3.0.0.json"
@@ -44,7 +44,7 @@ def test_the_description_is_valid_asyncapi() -> None:
     assert not standard.is_valid(DESCRIPTION | {"channels": {"phase": {"place": "phase"}}})
 
 
-@pytest.mark.parametrize("kind", TABLES)
+@pytest.mark.parametrize("kind", MESSAGE_CODECS)
 def test_each_message_is_as_described_and_no_other_is(kind: str) -> None:
     message = as_json(msgpack.unpackb(bytes.fromhex(GOLDEN[kind]["bytes"])))
     described = payload_of(kind)
@@ -52,10 +52,10 @@ def test_each_message_is_as_described_and_no_other_is(kind: str) -> None:
     for name in DESCRIPTION["components"]["messages"][kind]["payload"]["properties"]["b"]["required"]:
         body = {**message["b"], name: {"no": "such value"}}
         assert not described.is_valid({**message, "b": body}), name
-    assert sum(payload_of(other).is_valid(message) for other in TABLES) == 1
+    assert sum(payload_of(other).is_valid(message) for other in MESSAGE_CODECS) == 1
 
 
-@pytest.mark.parametrize("kind", TABLES)
+@pytest.mark.parametrize("kind", MESSAGE_CODECS)
 def test_each_message_s_subject_is_its_channel_s_address(kind: str) -> None:
     subject = GOLDEN[kind]["subject"]
     channel = DESCRIPTION["channels"][Subject.parse(subject).verb]

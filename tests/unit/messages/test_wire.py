@@ -51,7 +51,7 @@ from messages.wire import (
     MAX_MESSAGE_BYTES,
     MAX_NESTED_LENGTH,
     MAX_VALUES,
-    TABLES,
+    MESSAGE_CODECS,
     Message,
     decode,
     encode,
@@ -264,9 +264,11 @@ def test_a_field_that_a_later_release_adds_is_ignored(kind: str) -> None:
     assert decode(altered(SAMPLES[kind], moon_phase="waxing")) == SAMPLES[kind]
 
 
-@pytest.mark.parametrize(("kind", "field"), [(k, f) for k, (_, fields) in TABLES.items() for f in fields])
+@pytest.mark.parametrize(
+    ("kind", "field"), [(k, f) for k, (_, fields) in MESSAGE_CODECS.items() for f in fields]
+)
 def test_a_missing_or_mistyped_field_is_malformed(kind: str, field: str) -> None:
-    if not TABLES[kind][1][field].optional:
+    if not MESSAGE_CODECS[kind][1][field].optional:
         assert reason_of(altered(SAMPLES[kind], **{field: None})) is Reason.MALFORMED
     assert reason_of(altered(SAMPLES[kind], **{field: 1.5})) is Reason.MALFORMED
 

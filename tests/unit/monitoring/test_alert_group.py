@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client.metrics_core import GaugeMetricFamily
 
-from hourglass.monitoring.alerts.alert_group import REPEAT_S, AlertGroup, Notice
+from hourglass.monitoring.alerts.alert_group import REPEAT_INTERVAL_S, AlertGroup, Notification
 from hourglass.monitoring.alerts.expressions import Labels, MetricHistory, MetricSeries
 from hourglass.monitoring.alerts.rules import AlertSeverity, Rule
 
@@ -39,28 +39,28 @@ class Story:
         self.group = AlertGroup(RULE, {})
         self.numbers = MetricHistory()
         self.now = 0
-        self.under_way: Notice | None = None
-        self.heard: list[tuple[int, Notice]] = []
+        self.under_way: Notification | None = None
+        self.heard: list[tuple[int, Notification]] = []
         self.taken_at: list[int] = []
 
-    def look(self, broken: Sequence[str], answer: Answer = Answer.TAKEN) -> None:
+    def evaluate(self, broken: Sequence[str], answer: Answer = Answer.TAKEN) -> None:
         self.now += LOOK_S
         family = GaugeMetricFamily("broken", "", labels=("what",))
         for one in broken:
             family.add_metric((one,), 1)
         self.numbers.update([family], self.now)
-        self.group.look(self.numbers, lambda _label, _value: None)
-        notice = self.under_way or self.group.offer(self.now)
+        self.group.evaluate(self.numbers, lambda _label, _value: None)
+        notice = self.under_way or self.group.next_notification(self.now)
         self.under_way = notice if answer is Answer.AWAITED else None
         if notice is not None and answer in (Answer.TAKEN, Answer.LOST):
             self.heard.append((self.now, notice))
         if notice is not None and answer is Answer.TAKEN:
-            self.group.told(notice, self.now)
+            self.group.acknowledge(notice, self.now)
             self.taken_at.append(self.now)
 
-    def told(self) -> list[tuple[int, list[str], list[str]]]:
+    def acknowledge(self) -> list[tuple[int, list[str], list[str]]]:
         """When, what fires, what is over."""
-        return [(now, names(notice.firing), names(notice.over)) for now, notice in self.heard]
+        return [(now, names(notice.firing), names(notice.resolved)) for now, notice in self.heard]
 
 
 def names(alerts: object) -> list[str]:
@@ -71,48 +71,48 @@ def names(alerts: object) -> list[str]:
 def test_an_alert_is_told_once_it_has_held_and_again_when_it_is_over() -> None:
     story = Story()
     for _ in range(10):
-        story.look(["pump"])
+        story.evaluate(["pump"])
     for _ in range(10):
-        story.look([])
-    assert story.told() == [(25, ["pump"], []), (70, [], ["pump"])]
-    ((_, over),) = [(now, notice.over) for now, notice in story.heard if notice.over]
+        story.evaluate([])
+    assert story.acknowledge() == [(25, ["pump"], []), (70, [], ["pump"])]
+    ((_, over),) = [(now, notice.resolved) for now, notice in story.heard if notice.resolved]
     (pump,) = over.values()
-    assert (pump.since, pump.fired_at, pump.held_at, pump.over_at) == (5, 25, 50, 70)
+    assert (pump.since, pump.fired_at, pump.last_true_at, pump.resolved_at) == (5, 25, 50, 70)
 
 
 def test_what_holds_for_a_moment_is_not_told() -> None:
     story = Story()
     for turn in range(100):
-        story.look(["pump"] if turn % 5 else [])
-    assert story.told() == []
+        story.evaluate(["pump"] if turn % 5 else [])
+    assert story.acknowledge() == []
     assert len(story.group.alerts) <= 1
 
 
 def test_what_comes_and_goes_once_it_fires_is_told_once() -> None:
     story = Story()
     for _ in range(5):
-        story.look(["pump"])
+        story.evaluate(["pump"])
     for turn in range(100):
-        story.look(["pump"] if turn % 4 == 0 else [])
-    assert story.told() == [(25, ["pump"], [])]
+        story.evaluate(["pump"] if turn % 4 == 0 else [])
+    assert story.acknowledge() == [(25, ["pump"], [])]
 
 
 def test_what_still_fires_is_told_again_after_hours() -> None:
     story = Story()
-    for _ in range(2 * REPEAT_S // LOOK_S + 10):
-        story.look(["pump"])
-    assert story.told() == [(25 + REPEAT_S * number, ["pump"], []) for number in range(3)]
+    for _ in range(2 * REPEAT_INTERVAL_S // LOOK_S + 10):
+        story.evaluate(["pump"])
+    assert story.acknowledge() == [(25 + REPEAT_INTERVAL_S * number, ["pump"], []) for number in range(3)]
 
 
 def test_who_could_not_be_reached_hears_the_present_and_what_has_ended() -> None:
     story = Story()
     for _ in range(20):
-        story.look(["pump", "valve"], Answer.NONE)
+        story.evaluate(["pump", "valve"], Answer.NONE)
     for _ in range(10):
-        story.look(["pump"], Answer.NONE)
-    assert story.told() == []
-    story.look(["pump"])
-    assert story.told() == [(155, ["pump"], ["valve"])]
+        story.evaluate(["pump"], Answer.NONE)
+    assert story.acknowledge() == []
+    story.evaluate(["pump"])
+    assert story.acknowledge() == [(155, ["pump"], ["valve"])]
 
 
 Turns = st.lists(
@@ -128,14 +128,14 @@ def test_whatever_arrives_or_is_lost_nobody_is_left_with_an_alert_that_is_over_n
     story = Story()
     for broken, answer, times in turns:
         for _ in range(times):
-            story.look(sorted(broken), answer)
+            story.evaluate(sorted(broken), answer)
     for _ in range(4 * AFTER_S // LOOK_S):
-        story.look([])
+        story.evaluate([])
     assert story.group.alerts == {}
 
     believed: set[Labels] = set()
     for _, notice in story.heard:
-        assert notice.firing or notice.over
-        believed = (believed | notice.firing.keys()) - notice.over.keys()
+        assert notice.firing or notice.resolved
+        believed = (believed | notice.firing.keys()) - notice.resolved.keys()
     assert believed == set()
     assert all(later - earlier >= AFTER_S for earlier, later in pairwise(story.taken_at))

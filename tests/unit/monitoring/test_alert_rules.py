@@ -13,7 +13,7 @@ from prometheus_client.metrics_core import Metric as Family
 
 from hourglass.errors import HourglassError
 from hourglass.monitoring.alerts.alert_group import AlertGroup
-from hourglass.monitoring.alerts.expressions import KEPT_S, Increase, MetricHistory, MetricSeries
+from hourglass.monitoring.alerts.expressions import RETENTION_S, Increase, MetricHistory, MetricSeries
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.reasons import Reason
 
@@ -65,7 +65,7 @@ def test_what_promtool_is_told_to_expect_fires_here_too_with_the_same_words(test
             break
         numbers.update(told, now)
         for name, group in groups.items():
-            group.look(numbers, unexplained)
+            group.evaluate(numbers, unexplained)
             if (now, name) in asked:
                 answered.add((now, name))
                 assert fired(group) == expected(asked[now, name]), (now, name)
@@ -73,7 +73,7 @@ def test_what_promtool_is_told_to_expect_fires_here_too_with_the_same_words(test
 
 
 def fired(group: AlertGroup) -> list[tuple[dict[str, str], dict[str, str]]]:
-    return [(dict(one.labels), dict(one.annotations)) for one in group.alerts.values() if one.fires]
+    return [(dict(one.labels), dict(one.annotations)) for one in group.alerts.values() if one.is_firing]
 
 
 def expected(asked: dict[str, Any]) -> list[tuple[dict[str, str], dict[str, str]]]:
@@ -93,18 +93,18 @@ def test_a_rise_is_forgotten_after_its_window_and_what_was_there_before_is_none(
 
 def test_memory_of_rises_does_not_grow_with_time() -> None:
     numbers = MetricHistory()
-    for now in range(0, 3 * KEPT_S, 5):
+    for now in range(0, 3 * RETENTION_S, 5):
         numbers.update([family("refused_total", now)], now)
-    (rises,) = numbers._rises.values()
-    assert len(rises) <= KEPT_S / 30
-    assert Increase(MetricSeries("refused_total"), KEPT_S).evaluate(numbers) == {
-        frozenset(): pytest.approx(KEPT_S, rel=0.01)
+    (rises,) = numbers._increases.values()
+    assert len(rises) <= RETENTION_S / 30
+    assert Increase(MetricSeries("refused_total"), RETENTION_S).evaluate(numbers) == {
+        frozenset(): pytest.approx(RETENTION_S, rel=0.01)
     }
 
 
 def test_no_rule_looks_further_back_than_is_remembered() -> None:
     with pytest.raises(ValueError, match="retained for only"):
-        Increase(MetricSeries("refused_total"), KEPT_S + 1)
+        Increase(MetricSeries("refused_total"), RETENTION_S + 1)
 
 
 def test_an_alert_says_why_where_that_is_known() -> None:
@@ -113,7 +113,9 @@ def test_an_alert_says_why_where_that_is_known() -> None:
     series = 'hourglass_agent_refusals_total{reason="bus_full"}'
     for now in range(0, 600, 5):
         numbers.update([family(series, now)], now)
-        group.look(numbers, lambda label, _: HourglassError(Reason.BUS_FULL) if label == "reason" else None)
+        group.evaluate(
+            numbers, lambda label, _: HourglassError(Reason.BUS_FULL) if label == "reason" else None
+        )
     ((_, annotations),) = fired(group)
     assert annotations["summary"] == "0xaa is losing messages: bus_full."
     assert annotations["reason"] == f"bus_full: {Reason.BUS_FULL.summary} → {Reason.BUS_FULL.advice}"

@@ -37,7 +37,7 @@ async def test_a_crowd_that_says_nothing_gives_way_and_a_probe_is_answered(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(status_server, "MAX_CONNECTIONS", MOST)
-    async with status_server.serving(Node(), NOTHING, ApiConfig(port=0)) as port:
+    async with status_server.serve_status_api(Node(), NOTHING, ApiConfig(port=0)) as port:
         crowd = [await asyncio.open_connection("127.0.0.1", port) for _ in range(CROWD)]
         crowd[-1][1].write(b"GET /livez HTTP/1.1\r\nHost: half a request")
         async with (
@@ -59,7 +59,7 @@ async def take(request: web.Request) -> web.Response:
 
 async def test_a_node_that_stops_waits_for_no_visitor_who_takes_for_ever() -> None:
     async with asyncio.timeout(PATIENCE_S):
-        async with status_server.serving(
+        async with status_server.serve_status_api(
             Node(), NOTHING, ApiConfig(port=0), [web.post("/form", take)]
         ) as port:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -72,7 +72,7 @@ async def test_a_node_that_stops_waits_for_no_visitor_who_takes_for_ever() -> No
 
 async def test_a_crowd_that_sends_much_fills_no_memory() -> None:
     async with (
-        status_server.serving(Node(), NOTHING, ApiConfig(port=0), [web.post("/form", take)]) as port,
+        status_server.serve_status_api(Node(), NOTHING, ApiConfig(port=0), [web.post("/form", take)]) as port,
         ClientSession(timeout=ClientTimeout(PATIENCE_S)) as visitor,
     ):
         for size, status in ((1_000, 200), (100_000, 413)):
@@ -83,7 +83,7 @@ async def test_a_crowd_that_sends_much_fills_no_memory() -> None:
 async def test_what_visitors_get_wrong_fills_no_log_and_shows_no_secret_there(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    async with status_server.serving(Node(), NOTHING, ApiConfig(port=0)) as port:
+    async with status_server.serve_status_api(Node(), NOTHING, ApiConfig(port=0)) as port:
         for wrong in (b"GET /\xff HTTP/1.1", b"GET / HTTP/1.1\r\nAuthorization: Bearer secret\x01"):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             writer.write(wrong + b"\r\n\r\n")
@@ -97,7 +97,9 @@ async def test_a_defect_of_our_own_is_logged(caplog: pytest.LogCaptureFixture) -
         raise ZeroDivisionError
 
     async with (
-        status_server.serving(Node(), NOTHING, ApiConfig(port=0), [web.get("/defect", defect)]) as port,
+        status_server.serve_status_api(
+            Node(), NOTHING, ApiConfig(port=0), [web.get("/defect", defect)]
+        ) as port,
         ClientSession() as visitor,
         visitor.get(f"http://127.0.0.1:{port}/defect") as answer,
     ):

@@ -9,7 +9,7 @@ from hourglass.monitoring.event_loop import INTERVAL_S, WINDOW_S, EventLoopLag
 async def test_a_task_that_stops_the_loop_is_measured() -> None:
     lag, stop_s = EventLoopLag(), 0.3
     assert lag.longest_s is None
-    with lag.measured():
+    with lag.measuring():
         await asyncio.sleep(2 * INTERVAL_S)
         time.sleep(stop_s)  # noqa: ASYNC251
         await asyncio.sleep(2 * INTERVAL_S)
@@ -19,10 +19,10 @@ async def test_a_task_that_stops_the_loop_is_measured() -> None:
 
 def test_the_longest_stop_is_kept_for_at_least_a_window_and_at_most_two() -> None:
     lag = EventLoopLag()
-    lag.note(0.0, 0.0)
-    lag.note(2.0, WINDOW_S - 1)
-    lag.note(0.1, WINDOW_S + 1)
-    lag.note(0.1, 2 * WINDOW_S)
+    lag.record(0.0, 0.0)
+    lag.record(2.0, WINDOW_S - 1)
+    lag.record(0.1, WINDOW_S + 1)
+    lag.record(0.1, 2 * WINDOW_S)
     assert lag.longest_s == 2.0
-    lag.note(0.2, 2 * WINDOW_S + 2)
+    lag.record(0.2, 2 * WINDOW_S + 2)
     assert lag.longest_s == 0.2

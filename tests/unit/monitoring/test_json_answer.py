@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from hourglass.monitoring.status_server import json_answer
+from hourglass.monitoring.status_server import large_json_response
 
 DEEP: dict[str, Any] = {"a": [{"b": {"c": [1, 2]}, "ü": None}, {"d": []}], "e": {}, "f": "\n"}
 
 
 async def written(data: Any) -> Any:
-    body = (await json_answer(data)).body
+    body = (await large_json_response(data)).body
     return json.loads(await body.as_bytes())  # type: ignore[union-attr]
 
 

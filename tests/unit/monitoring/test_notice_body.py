@@ -5,7 +5,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from hourglass.monitoring.alerts.alert_group import Alert, Notice, body
+from hourglass.monitoring.alerts.alert_group import Alert, Notification, webhook_payload
 
 RECORDED = Path(__file__).with_name("alertmanager_notice.json")
 """Posted by Alertmanager 0.25.0 about two silent operators, of whom one signs again."""
@@ -30,18 +30,18 @@ def plain(notice: dict[str, Any]) -> dict[str, Any]:
 def test_a_notice_is_the_same_as_alertmanagers_down_to_the_fingerprints() -> None:
     recorded = json.loads(RECORDED.read_text("utf-8"))
     alerts = {frozenset(one["labels"].items()): as_alert(one) for one in recorded["alerts"]}
-    notice = Notice(
-        {labels: one for labels, one in alerts.items() if one.fires},
-        {labels: one for labels, one in alerts.items() if not one.fires},
+    notice = Notification(
+        {labels: one for labels, one in alerts.items() if one.is_firing},
+        {labels: one for labels, one in alerts.items() if not one.is_firing},
     )
-    assert len(notice.firing) == len(notice.over) == 1
-    ours = json.loads(json.dumps(body(notice)))
+    assert len(notice.firing) == len(notice.resolved) == 1
+    ours = json.loads(json.dumps(webhook_payload(notice)))
     assert plain(ours) == plain(recorded)
     assert ours.keys() == recorded.keys()
 
 
 def test_a_notice_about_nothing_but_what_is_over_is_resolved() -> None:
     over = Alert({"alertname": "Broken"}, {}, 0, 0, 0, 60)
-    told = body(Notice({}, {frozenset(): over}))
+    told = webhook_payload(Notification({}, {frozenset(): over}))
     assert told["status"] == "resolved"
     assert told["alerts"][0]["endsAt"] == "1970-01-01T00:01:00Z"

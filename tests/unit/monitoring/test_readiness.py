@@ -6,9 +6,9 @@ import pytest
 
 from hourglass.errors import BusError
 from hourglass.monitoring import readiness
-from hourglass.monitoring.alerts.watch import reuse_of
+from hourglass.monitoring.alerts.watch import check_reuse_factor
 from hourglass.monitoring.config import AlertsConfig
-from hourglass.monitoring.readiness import Readiness, ReadinessCheck, report
+from hourglass.monitoring.readiness import Readiness, ReadinessCheck, readiness_report
 from hourglass.reasons import Reason
 
 
@@ -26,7 +26,9 @@ def checked(*checks: ReadinessCheck, obstacle: Reason | None = None) -> Readines
 
 async def test_a_check_that_fails_is_named_with_its_reason_and_what_to_do() -> None:
     chain = ReadinessCheck("chain", well, Reason.CHAIN_UNREACHABLE)
-    told = report(await checked(chain, ReadinessCheck("bus", cut_off, Reason.BUS_UNREACHABLE)).failures())
+    told = readiness_report(
+        await checked(chain, ReadinessCheck("bus", cut_off, Reason.BUS_UNREACHABLE)).failures()
+    )
     assert not told["ready"]
     assert told["checks"]["chain"] == {"passes": True}
     assert told["checks"]["bus"]["reason"] == "bus_unreachable"
@@ -35,7 +37,7 @@ async def test_a_check_that_fails_is_named_with_its_reason_and_what_to_do() -> N
 
 
 async def test_silence_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(readiness, "ANSWER_S", 0.01)
+    monkeypatch.setattr(readiness, "CHECK_TIMEOUT_S", 0.01)
     found = await checked(ReadinessCheck("chain", asyncio.Event().wait, Reason.CHAIN_UNREACHABLE)).failures()
     failure = found["chain"]
     assert failure is not None
@@ -44,8 +46,8 @@ async def test_silence_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_a_node_that_has_what_it_needs_is_not_ready_while_it_stops() -> None:
     chain = ReadinessCheck("chain", well, Reason.CHAIN_UNREACHABLE)
-    assert report(await checked(chain).failures())["ready"]
-    told = report(await checked(chain, obstacle=Reason.STOPPING).failures())
+    assert readiness_report(await checked(chain).failures())["ready"]
+    told = readiness_report(await checked(chain, obstacle=Reason.STOPPING).failures())
     assert not told["ready"]
     assert told["checks"]["work"]["reason"] == "stopping"
 
@@ -64,7 +66,7 @@ async def test_many_who_ask_at_once_burden_the_chain_once() -> None:
 async def test_alerts_reuse_a_pass_until_its_value_changes_and_never_a_failure(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(readiness, "KEPT_S", 0.0)
+    monkeypatch.setattr(readiness, "CACHE_TTL_S", 0.0)
     runs, spent, is_down = 0, 0, False
 
     async def ask() -> None:
@@ -97,5 +99,6 @@ async def test_alerts_reuse_a_pass_until_its_value_changes_and_never_a_failure(
 )
 def test_alert_that_fires_sooner_gets_fresher_values(after_s: dict[str, float], reuse: float) -> None:
     assert (
-        reuse_of(AlertsConfig.model_validate({"url": "http://127.0.0.1:9093", "after_s": after_s})) == reuse
+        check_reuse_factor(AlertsConfig.model_validate({"url": "http://127.0.0.1:9093", "after_s": after_s}))
+        == reuse
     )

@@ -1,11 +1,11 @@
 """Others can't fill a node's log."""
 
-from hourglass.common.logger import MAX_KINDS, PERIOD_S, RepeatedLines
+from hourglass.common.logger import MAX_KINDS, PERIOD_S, LogRateLimiter
 
 
 def test_what_repeats_is_told_ever_more_seldom_and_again_after_a_while():
     now = 0.0
-    lines = RepeatedLines(lambda: now)
+    lines = LogRateLimiter(lambda: now)
     assert [told for _ in range(109_000) if (told := lines.times("garbage"))] == [2**n for n in range(17)]
     assert lines.times("something else") == 1
     now = PERIOD_S
@@ -13,6 +13,6 @@ def test_what_repeats_is_told_ever_more_seldom_and_again_after_a_while():
 
 
 def test_nobody_gets_more_lines_by_inventing_kinds():
-    lines = RepeatedLines(lambda: 0.0)
+    lines = LogRateLimiter(lambda: 0.0)
     told = sum(lines.times(kind) > 0 for kind in range(109_000))
     assert MAX_KINDS <= told < MAX_KINDS + 20

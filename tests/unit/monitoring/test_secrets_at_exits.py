@@ -20,7 +20,7 @@ from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import ApiConfig, TracingConfig
 from hourglass.monitoring.event_loop import EventLoopLag
 from hourglass.monitoring.metrics import Exposition
-from hourglass.monitoring.status_server import Watched, serving
+from hourglass.monitoring.status_server import MonitoredNode, serve_status_api
 from hourglass.monitoring.tracing import Span, SpanContext
 from hourglass.monitoring.tracing_setup import tracing
 from hourglass.secrets.known import KNOWN, Secret
@@ -60,10 +60,10 @@ async def test_the_status_api_redacts_every_json_response() -> None:
     async def refuse(_: web.Request) -> web.Response:
         return web.json_response({"detail": ERROR}, status=409)
 
-    node = cast(Watched, SimpleNamespace(main_tasks=(), status=status))
+    node = cast(MonitoredNode, SimpleNamespace(main_tasks=(), status=status))
     exposition = cast(Exposition, SimpleNamespace(text=None, lag=EventLoopLag()))
     async with (
-        serving(node, exposition, ApiConfig(port=0), [web.get("/other", refuse)]) as port,
+        serve_status_api(node, exposition, ApiConfig(port=0), [web.get("/other", refuse)]) as port,
         ClientSession(f"http://127.0.0.1:{port}") as client,
     ):
         assert await (await client.get("/status")).json() == {
@@ -80,14 +80,14 @@ def test_the_console_redacts_the_values_in_its_pages() -> None:
 async def test_alerts_are_redacted() -> None:
     async with open_pager() as pager:
         await Webhook(pager.url, {"Authorization": f"Bearer {TOKEN}"}).post({"alerts": [{"cause": ERROR}]})
-    assert pager.heard == [{"alerts": [{"cause": REDACTED}]}]
+    assert pager.record == [{"alerts": [{"cause": REDACTED}]}]
 
 
 async def test_traces_are_redacted() -> None:
     context = SpanContext.new(ExecutionId(bytes(range(1, 33))))
     async with collecting() as collector:
         async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
-            tracer.tell(Span("work", context, None, {"cause": ERROR}))
+            tracer.export(Span("work", context, None, {"cause": ERROR}))
         assert [span.attributes["cause"] for span in collector.spans] == [REDACTED]
 
 

@@ -13,8 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import EventLoopLag
-from hourglass.monitoring.metrics import BUCKETS_S, PROCESS, Exposition, Metric, MetricType, text_of
-from hourglass.monitoring.status_server import Watched, serving
+from hourglass.monitoring.metrics import BUCKETS_S, PROCESS, Exposition, Metric, MetricType, render_metrics
+from hourglass.monitoring.status_server import MonitoredNode, serve_status_api
 
 REFUSALS = Metric("node_refusals_total", MetricType.COUNTER, 'Refused, "why"\\or not.', ("reason", "who"))
 HEAD = Metric("node_head", MetricType.GAUGE, "Two\nlines.")
@@ -35,7 +35,7 @@ def read(text: str) -> dict[tuple[object, ...], float]:
 def test_whatever_a_label_says_and_whatever_the_value_is_it_is_read_as_it_was(
     counts: dict[tuple[str, ...], float], head: float
 ) -> None:
-    found = read(text_of([REFUSALS.counted(counts), HEAD.one(head)]).decode())
+    found = read(render_metrics([REFUSALS.with_samples(counts), HEAD.with_value(head)]).decode())
     kind = "counter", REFUSALS.meaning
     assert found == {
         (*kind, REFUSALS.name, ("reason", reason), ("who", who)): count
@@ -47,15 +47,23 @@ def test_it_says_what_the_official_client_says() -> None:
     steps = Metric("node_step_seconds", MetricType.HISTOGRAM, "Steps.", ("step",)).histogram()
     for seconds in (0.001, 0.3, 2_000):
         steps.labels("sign").observe(seconds)
-    families: list[Family] = [*steps.collect(), HEAD.one(None), HEAD.one(1_797_615_020), *PROCESS.collect()]
-    ours, theirs = read(text_of(families).decode()), read(generate_latest(_Collected(families)).decode())
+    families: list[Family] = [
+        *steps.collect(),
+        HEAD.with_value(None),
+        HEAD.with_value(1_797_615_020),
+        *PROCESS.collect(),
+    ]
+    ours, theirs = (
+        read(render_metrics(families).decode()),
+        read(generate_latest(_Collected(families)).decode()),
+    )
     # The client adds when a histogram was made, as a metric of its own.
     assert ours == {key: value for key, value in theirs.items() if "_created" not in str(key[2])}
     assert sum("bucket" in str(key) for key in ours) == len(BUCKETS_S) + 1
 
 
 def test_what_is_no_number_is_read_as_none() -> None:
-    (value,) = read(text_of([HEAD.one(math.nan)]).decode()).values()
+    (value,) = read(render_metrics([HEAD.with_value(math.nan)]).decode()).values()
     assert math.isnan(value)
 
 
@@ -71,12 +79,12 @@ async def test_its_numbers_are_served_as_a_version_that_every_reader_knows() -> 
     """Metricbeat takes 0.0.4 alone."""
 
     async def numbers() -> bytes:
-        return text_of([HEAD.one(7)])
+        return render_metrics([HEAD.with_value(7)])
 
     exposition = cast(Exposition, SimpleNamespace(text=numbers, lag=EventLoopLag()))
-    node = cast(Watched, SimpleNamespace(main_tasks=(), status=dict))
+    node = cast(MonitoredNode, SimpleNamespace(main_tasks=(), status=dict))
     async with (
-        serving(node, exposition, ApiConfig(port=0)) as port,
+        serve_status_api(node, exposition, ApiConfig(port=0)) as port,
         ClientSession() as reader,
         reader.get(f"http://127.0.0.1:{port}/metrics") as answer,
     ):

@@ -24,7 +24,7 @@ TRACE = EXECUTION.hex()[:32]
 def test_a_step_s_place_is_understood_by_whoever_works_the_same_execution() -> None:
     context = SpanContext.new(EXECUTION)
     assert context.traceparent == f"00-{TRACE}-{context.span_id:016x}-01"
-    assert SpanContext.of_peer(context.traceparent, EXECUTION) == context
+    assert SpanContext.from_traceparent(context.traceparent, EXECUTION) == context
 
 
 @pytest.mark.parametrize(
@@ -44,11 +44,11 @@ def test_a_step_s_place_is_understood_by_whoever_works_the_same_execution() -> N
     ids=lambda said: "nothing" if said is None else said[-24:].strip() or "empty",
 )
 def test_what_a_peer_says_of_no_or_another_trace_is_ignored(said: str | None) -> None:
-    assert SpanContext.of_peer(said, EXECUTION) is None
+    assert SpanContext.from_traceparent(said, EXECUTION) is None
 
 
 def tell(tracer: Tracer, name: str) -> None:
-    tracer.tell(Span(name, SpanContext.new(EXECUTION), None, {}))
+    tracer.export(Span(name, SpanContext.new(EXECUTION), None, {}))
 
 
 async def test_a_collector_hears_who_speaks_and_by_what_right(tmp_path: Path) -> None:
@@ -76,7 +76,7 @@ async def test_headers_that_are_none_are_refused_without_being_shown(tmp_path: P
 async def test_a_collector_that_refuses_is_named_once_with_its_answer_and_once_when_it_is_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(otlp, "SEND_EVERY_S", 0.005)
+    monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
     async with collecting() as collector:
         collector.status = 401
         with capture_logs() as logs:
@@ -111,7 +111,7 @@ async def test_what_a_collector_could_not_take_waits_and_of_too_much_the_oldest_
 
 
 async def test_a_collector_is_left_alone_for_as_long_as_it_says(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(otlp, "SEND_EVERY_S", 0.005)
+    monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
     async with collecting() as collector:
         collector.status, collector.retry_after = 429, "1"
         async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
@@ -128,7 +128,7 @@ async def test_a_collector_is_left_alone_for_as_long_as_it_says(monkeypatch: pyt
 async def test_a_batch_that_otlp_forbids_to_send_again_does_not_keep_the_others(
     monkeypatch: pytest.MonkeyPatch, status: int
 ) -> None:
-    monkeypatch.setattr(otlp, "SEND_EVERY_S", 0.005)
+    monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
     async with collecting() as collector:
         collector.status = status
         async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
@@ -147,7 +147,7 @@ async def test_nodes_of_the_same_ratio_tell_of_the_same_executions() -> None:
     chosen = []
     for name in ("0x01", "0x02"):
         async with tracing(config, "agent", name) as tracer:
-            chosen.append([one for one in executions if tracer.follows(one)])
+            chosen.append([one for one in executions if tracer.is_sampled(one)])
     assert chosen[0] == chosen[1]
     assert len(chosen[0]) == 64
 

@@ -15,29 +15,29 @@ from agent.config import AgentConfig
 from agent.refusal_log import RefusalLog
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
-from aggregator.session_driver import Driver, Edges
-from hourglass.cli.doctor.resources import Keys, NodeResources, OpenedResource
+from aggregator.session_driver import SessionDependencies, SessionDriver
+from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
 from hourglass.cli.doctor.results import grade
-from hourglass.cli.doctor.running_node import running_node_is_ready
+from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.errors import HourglassError
-from hourglass.monitoring.probe import complaint
-from hourglass.monitoring.readiness import Readiness, ReadinessCheck, report
-from hourglass.reasons import HOLDS_UP_NODE, Reason
+from hourglass.monitoring.probe import check_node
+from hourglass.monitoring.readiness import Readiness, ReadinessCheck, readiness_report
+from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 
 PHASES = 100
 
 
-@pytest.mark.parametrize("reason", [one for one in Reason if one in HOLDS_UP_NODE])
+@pytest.mark.parametrize("reason", [one for one in Reason if one in NODE_BLOCKING_REASONS])
 async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hundred_phases(
     reason: Reason,
 ) -> None:
     nothing: Any = None
-    edges = Edges(nothing, nothing, nothing, samples.BACKEND)
+    edges = SessionDependencies(nothing, nothing, nothing, samples.BACKEND)
     session = PhaseSession(task_samples.terms(samples.AGGREGATORS[0].address))
     with capture_logs() as logged:
         for _ in range(PHASES):
-            Driver(session, edges, StepTimes())._log(None, reason, "")
-        RefusalLog().note(reason, "")
+            SessionDriver(session, edges, StepTimes())._log(None, reason, "")
+        RefusalLog().record(reason, "")
     assert {one["log_level"] for one in logged} == {"warning"}
     assert len(logged) < 20
 
@@ -46,19 +46,21 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
 
     async def ready(_: web.Request) -> web.Response:
         check = ReadinessCheck("work", fail, Reason.BUSY)
-        return web.json_response(report(await Readiness(lambda: None, (check,)).failures()), status=503)
+        return web.json_response(
+            readiness_report(await Readiness(lambda: None, (check,)).failures()), status=503
+        )
 
     async def status(_: web.Request) -> web.Response:
         return web.json_response({"agent": str(samples.OPERATORS[0])})
 
     async with listening(web.get("/status", status), web.get("/readyz", ready)) as url:
-        said = await asyncio.to_thread(complaint, url)
+        said = await asyncio.to_thread(check_node, url)
         api = {"host": "127.0.0.1", "port": int(url.rpartition(":")[2])}
         settings = AgentConfig.model_construct(api=SimpleNamespace(**api))
-        keys = OpenedResource("its keys", Keys(samples.OPERATORS[0]))
+        keys = OpenedResource("its keys", NodeKeys(samples.OPERATORS[0]))
         examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=keys))
-        (found,) = [one async for one in running_node_is_ready(examined)]
+        (found,) = [one async for one in check_running_node(examined)]
     assert said is not None
     assert reason.advice in said
     assert (found.reason, found.remedy) == (reason, reason.advice)
-    assert not grade([found]).is_fit
+    assert not grade([found]).is_ready

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.project.contracts import creation_of
+from hourglass.cli.project.contracts import creation_code
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.project.contract_addresses import (
     CHAIN,
     LOCAL_CHAIN,
+    check_addresses_match_chain,
     read_addresses,
-    require_own_chain,
     write_addresses,
 )
 from hourglass.project.workflow_files import load_workflow
@@ -70,13 +70,13 @@ def test_what_was_loaded_for_one_chain_is_not_sent_to_another(
     monkeypatch.setenv(CHAIN, "17000")
     write_addresses(project, 17_000, {"PriceFeed": OTHER})
     sent = b"setConsumer " + feed_of(project)
-    require_own_chain(sent, 17_000)
+    check_addresses_match_chain(sent, 17_000)
     with pytest.raises(
         ConfigError, match=rf"chain 17000, where 'PriceFeed' is {OTHER}, but this is chain 1: set"
     ):
-        require_own_chain(sent, 1)
+        check_addresses_match_chain(sent, 1)
     write_addresses(project, 1, {"PriceFeed": OTHER})
-    require_own_chain(sent, 1)
+    check_addresses_match_chain(sent, 1)
 
 
 def test_an_address_with_a_typo_is_refused(project: Path) -> None:
@@ -89,13 +89,13 @@ def test_an_address_with_a_typo_is_refused(project: Path) -> None:
 def test_a_constructor_s_arguments_are_checked(tmp_path: Path) -> None:
     named = {"deliveries": FEED, "creator": OTHER}
     good = ["$deliveries", "$creator", "oracle", 2, "ETH / USD"]
-    assert bytes(FEED) in creation_of(tmp_path, "PriceFeed", good, named)
+    assert bytes(FEED) in creation_code(tmp_path, "PriceFeed", good, named)
     for wrong, reason in (
         (good[1:], "found 4 arguments"),
         (["$nobody", *good[1:]], r"\$nobody is unknown; use one of \$deliveries, \$creator"),
         ([*good[:3], "two", ""], "uint8"),
     ):
         with pytest.raises(ConfigError, match=reason):
-            creation_of(tmp_path, "PriceFeed", wrong, named)
+            creation_code(tmp_path, "PriceFeed", wrong, named)
     with pytest.raises(ConfigError, match="`forge build`"):
-        creation_of(tmp_path, "Missing", good, named)
+        creation_code(tmp_path, "Missing", good, named)

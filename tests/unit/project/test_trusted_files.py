@@ -48,7 +48,7 @@ def test_a_project_of_another_user_is_not_run_until_it_is_allowed_once(
         find_project()
     refused(caught, shared, allow=shared)
     monkeypatch.setattr(
-        "hourglass.project.trusted_files.is_own", lambda path: True
+        "hourglass.project.trusted_files.is_owned_by_user", lambda path: True
     )  # of the list, which this user writes
     trust(shared)
     assert find_project() == shared
@@ -87,7 +87,7 @@ def test_an_anvil_of_another_user_is_not_run(below: Path, monkeypatch: pytest.Mo
 @pytest.fixture
 def code(below: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A file that asks for an address, which is in a folder above. No later test has asked for it."""
-    monkeypatch.setattr("hourglass.project.contract_addresses._given", {})
+    monkeypatch.setattr("hourglass.project.contract_addresses._returned_addresses", {})
     (below / "code.py").write_text(CODE)
     (below.parent / "hourglass.yaml").write_text("")
     (below.parent / "addresses.json").write_text(f'{{"31337": {{"Vault": "{VAULT}"}}}}')

@@ -5,7 +5,7 @@ from typing import Any
 
 from samples import DEADLINE, EXECUTION, INPUTS, PAYLOAD, STARTED, phase
 
-from hourglass.records.attempt_events import AttemptEvents, Inputs, attempts_in
+from hourglass.records.attempt_events import AttemptEvents, Inputs, reconstruct_attempts
 from hourglass.workflow.events import (
     ConditionalTriggerActivated,
     LoggedEvent,
@@ -37,7 +37,7 @@ COMPLETED = PhaseCompleted(EXECUTION, PHASE, Attempt(1), Round(0), b"", 1, 1, WH
 
 
 def found(*events: Any) -> list[AttemptEvents[LoggedEvent]]:
-    return attempts_in(
+    return reconstruct_attempts(
         LoggedEvent(BlockNumber(number), b"\x01" * 32, 0, TxHash(b"\x02" * 32), event)
         for number, event in enumerate((BEGIN, *events))
     )

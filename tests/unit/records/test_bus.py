@@ -12,9 +12,9 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.bus import participation_in
-from hourglass.records.chain import EndedAttempts
-from hourglass.records.standings import Standing
+from hourglass.records.bus import read_participation
+from hourglass.records.chain import EndedAttemptReader
+from hourglass.records.standings import ParticipationOutcome
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
@@ -47,7 +47,7 @@ class Sparing:
 
 async def test_tasks_are_counted_however_few_blocks_an_endpoint_gives_at_once() -> None:
     mailbox, nobody = Sparing(), cast(Any, None)
-    reader = EndedAttempts(nobody, nobody, ChainTime(0))
+    reader = EndedAttemptReader(nobody, nobody, ChainTime(0))
     assert await reader.tasks(cast(EvmTaskMailbox, mailbox)) == []
     assert [block for part in mailbox.read for block in part] == list(range(1, WEEK + 1))
 
@@ -60,11 +60,11 @@ UNREADABLE = replace(CERTIFIED, certified=replace(CERTIFIED.certified, signers=N
 @pytest.mark.parametrize("lost", [False, True])
 @pytest.mark.parametrize(
     ("ended", "answered"),
-    [(TIMED_OUT, Standing.UNDECIDED), (UNREADABLE, Standing.IN_TIME)],
+    [(TIMED_OUT, ParticipationOutcome.UNDECIDED), (UNREADABLE, ParticipationOutcome.IN_TIME)],
     ids=["no result", "an unreadable certificate"],
 )
 def test_who_answered_before_the_bus_lost_its_store_is_not_silent(
-    ended: PhaseAttempt, answered: Standing, lost: bool
+    ended: PhaseAttempt, answered: ParticipationOutcome, lost: bool
 ) -> None:
     """It is not asked again: the aggregators have its answer."""
 
@@ -79,7 +79,7 @@ def test_who_answered_before_the_bus_lost_its_store_is_not_silent(
                 hub.wipe()
             message = answer(number)
             await bus.publish(str(subject_of(message)), encode(message))
-        return await participation_in(bus, [ended], ended.deadline)
+        return await read_participation(bus, [ended], ended.deadline)
 
     parts = judged(ended, run_simulated(hear, 0)).participations
-    assert parts[1].standing is (Standing.UNKNOWN if lost else answered)
+    assert parts[1].standing is (ParticipationOutcome.UNKNOWN if lost else answered)

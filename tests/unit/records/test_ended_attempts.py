@@ -14,7 +14,7 @@ from hourglass.chain.tasks.port import LoggedTaskEvent
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.records.chain import EndedAttempts
+from hourglass.records.chain import EndedAttemptReader
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
@@ -80,9 +80,9 @@ def created(operator_set: OperatorSetId, number: int) -> TaskCreated:
     )
 
 
-def reader(reason: Reason) -> EndedAttempts:
+def reader(reason: Reason) -> EndedAttemptReader:
     chain = cast(Any, Chain(reason))
-    return EndedAttempts(chain, EventLog(chain, now=NOW), ChainTime(0))
+    return EndedAttemptReader(chain, EventLog(chain, now=NOW), ChainTime(0))
 
 
 @pytest.mark.parametrize(("since", "counted"), [(samples.DEADLINE, 1), (samples.DEADLINE + 1, 0)])

@@ -10,7 +10,7 @@ from samples import DEADLINE, EXECUTION
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.records.event_log import MAY_BE_REPLACED, EventLog
+from hourglass.records.event_log import REORG_DEPTH, EventLog
 from hourglass.records.sources import Sources
 from hourglass.records.timeline_reader import read_timeline
 from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
@@ -60,7 +60,7 @@ async def test_an_aggregator_that_is_away_is_asked_about_one_execution_and_not_a
 
 async def test_what_an_endpoint_failed_to_tell_is_asked_for_again_and_nothing_is_told_twice() -> None:
     async with chain_in_memory() as world:
-        executed = [await world.started(ONE_PHASE)]
+        executed = [await world.register_and_execute(ONE_PHASE)]
         chain = Moody(world.chain)
         log = EventLog(cast(Chain, chain))
         for _ in range(2):
@@ -69,10 +69,10 @@ async def test_what_an_endpoint_failed_to_tell_is_asked_for_again_and_nothing_is
                 await log.read()
             await log.read()
             assert list(log.executions()) == executed
-            for _ in range(MAY_BE_REPLACED + 1):
+            for _ in range(REORG_DEPTH + 1):
                 await world.mine()
-            executed.append(await world.executed(log.execution(executed[0]).workflow_id))
-            for _ in range(MAY_BE_REPLACED + 1):
+            executed.append(await world.execute(log.execution(executed[0]).workflow_id))
+            for _ in range(REORG_DEPTH + 1):
                 await world.mine()
 
 

@@ -8,7 +8,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.chain.execution_events import block_at
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
-from hourglass.records.executions import ExecutionFilter, listed
+from hourglass.records.executions import ExecutionFilter, list_executions
 from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, chain_in_memory
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.execution import ExecutionStatus
@@ -21,7 +21,7 @@ BLOCKS = 1_000_000
 class OldChain:
     world: ChainUnderTest
     endpoint: CountingChain
-    executed: list[ExecutionId] = field(default_factory=list)
+    execute: list[ExecutionId] = field(default_factory=list)
 
 
 @asynccontextmanager
@@ -31,13 +31,13 @@ async def old_chain(before: int = 1) -> AsyncIterator[OldChain]:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
-        workflow = await world.registered(TWO_PHASES)
+        workflow = await world.register_workflow(TWO_PHASES)
         old = OldChain(world, CountingChain(ledger))
         ledger.skip(before)
         for number in range(10):
-            old.executed.append(await world.executed(workflow, b"%d" % number))
+            old.execute.append(await world.execute(workflow, b"%d" % number))
             ledger.skip(BLOCKS // 10)
-        await world.send(CancelExecution(old.executed[0]))
+        await world.send(CancelExecution(old.execute[0]))
         yield old
 
 
@@ -46,12 +46,12 @@ async def test_the_latest_executions_are_found_without_the_rest() -> None:
         log = EventLog(old.endpoint)
 
         async def is_enough(log: EventLog) -> bool:
-            return len(await listed(log, ExecutionFilter())) >= 2
+            return len(await list_executions(log, ExecutionFilter())) >= 2
 
         for _ in range(2):
             await log.read_latest(is_enough)
-            found = [one.execution.execution_id for one in await listed(log, ExecutionFilter())]
-            assert found == old.executed[:-3:-1]
+            found = [one.execution.execution_id for one in await list_executions(log, ExecutionFilter())]
+            assert found == old.execute[:-3:-1]
         # One range more is too large for the endpoint.
         assert old.endpoint.asked["events"] <= 3 + 0.2 * BLOCKS / 10_000
 
@@ -60,15 +60,15 @@ async def test_nothing_is_read_from_before_the_first_execution() -> None:
     async with old_chain(before=BLOCKS) as old:
 
         async def count(_: BlockNumber) -> int:
-            return len(old.executed)
+            return len(old.execute)
 
         async def never(_: EventLog) -> bool:
             return False
 
         log = EventLog(old.endpoint, count=count)
         await log.read_latest(never)
-        assert log.is_whole
-        assert list(log.executions()) == old.executed
+        assert log.is_complete
+        assert list(log.executions()) == old.execute
         assert old.endpoint.asked["events"] <= 3 + BLOCKS / 10_000
 
 
@@ -78,12 +78,12 @@ async def test_one_execution_is_found_alone_and_followed() -> None:
         await whole.read()
         old.endpoint.asked.clear()
         for _ in range(2):
-            await log.read_execution(old.executed[3])
-            assert log.events == whole.for_executions({old.executed[3]}).events
+            await log.read_execution(old.execute[3])
+            assert log.events == whole.for_executions({old.execute[3]}).events
         assert old.endpoint.asked.total() < 20
-        await old.world.send(CancelExecution(old.executed[3]))
-        await log.read_execution(old.executed[3])
-        assert log.execution(old.executed[3]).status is ExecutionStatus.CANCELLED
+        await old.world.send(CancelExecution(old.execute[3]))
+        await log.read_execution(old.execute[3])
+        assert log.execution(old.execute[3]).status is ExecutionStatus.CANCELLED
 
 
 async def test_what_changed_since_is_read_with_all_that_went_before_in_its_executions() -> None:
@@ -94,4 +94,4 @@ async def test_what_changed_since_is_read_with_all_that_went_before_in_its_execu
         since = await block_at(old.endpoint, ChainTime(head.timestamp - BLOCKS // 4))
         assert BlockNumber(int(0.8 * BLOCKS)) < since < head.number
         await log.read_since(since)
-        assert log.events == whole.for_executions({old.executed[0], old.executed[9]}).events
+        assert log.events == whole.for_executions({old.execute[0], old.execute[9]}).events

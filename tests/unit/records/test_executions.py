@@ -5,7 +5,7 @@ from typing import Any, cast
 
 from hourglass.chain.port import Block, Chain
 from hourglass.records.event_log import EventLog
-from hourglass.records.executions import ExecutionFilter, listed
+from hourglass.records.executions import ExecutionFilter, list_executions
 from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
@@ -29,19 +29,21 @@ class Counted:
 
 async def test_of_thousands_of_executions_the_endpoint_is_asked_for_the_times_of_a_few() -> None:
     async with chain_in_memory() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         started, times = [], []
         for _ in range(MANY):
-            started.append(await world.executed(workflow))
+            started.append(await world.execute(workflow))
             times.append((await world.chain.head()).timestamp)
             await world.advance(60)
         counted = Counted(world.chain)
         log = EventLog(cast(Chain, counted))
         await log.read()
-        assert [one.execution.execution_id for one in await listed(log, ExecutionFilter())] == started[::-1]
+        assert [
+            one.execution.execution_id for one in await list_executions(log, ExecutionFilter())
+        ] == started[::-1]
         assert counted.blocks == 0
         for latest in (1, 10, MANY):
-            found = await listed(log, ExecutionFilter(since=times[-latest]))
+            found = await list_executions(log, ExecutionFilter(since=times[-latest]))
             assert [one.execution.execution_id for one in found] == started[::-1][:latest]
-        assert await listed(log, ExecutionFilter(since=ChainTime(times[-1] + 1))) == []
+        assert await list_executions(log, ExecutionFilter(since=ChainTime(times[-1] + 1))) == []
         assert counted.blocks < MANY // 2

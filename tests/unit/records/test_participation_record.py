@@ -9,7 +9,7 @@ from participation_cases import REQUEST, answer, attempt, honest, judged, ms, re
 
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
-from hourglass.records.participation_record import bare, decode_record, encode_record, merged
+from hourglass.records.participation_record import decode_record, encode_record, merge_records, strip_message
 from messages.wire import Message
 
 records = honest(samples.TABLE)
@@ -19,10 +19,10 @@ records = honest(samples.TABLE)
 def test_joining_records_is_commutative_associative_and_idempotent(
     one: dict[Message, int], other: dict[Message, int], third: dict[Message, int]
 ) -> None:
-    assert merged(one, other) == merged(other, one)
-    assert merged(one, merged(other, third)) == merged(merged(one, other), third)
-    assert merged(one, one) == one
-    assert encode_record(merged(one, other)) == encode_record(merged(other, one, one))
+    assert merge_records(one, other) == merge_records(other, one)
+    assert merge_records(one, merge_records(other, third)) == merge_records(merge_records(one, other), third)
+    assert merge_records(one, one) == one
+    assert encode_record(merge_records(one, other)) == encode_record(merge_records(other, one, one))
 
 
 @given(records, records)
@@ -30,7 +30,7 @@ def test_a_file_gives_back_what_was_written_also_several_one_behind_the_other(
     one: dict[Message, int], other: dict[Message, int]
 ) -> None:
     assert decode_record(encode_record(one)) == one
-    assert decode_record(encode_record(one) + encode_record(other)) == merged(one, other)
+    assert decode_record(encode_record(one) + encode_record(other)) == merge_records(one, other)
 
 
 def test_all_that_is_proven_can_be_kept() -> None:
@@ -44,8 +44,10 @@ def test_all_that_is_proven_can_be_kept() -> None:
 
 def test_of_requests_and_proposals_it_is_kept_that_they_were_made_whoever_made_them() -> None:
     first, second = samples.AGGREGATORS
-    assert bare(samples.request(payload=b"x", aggregator=second.address)) == REQUEST
-    proposals = [bare(samples.proposal(by, {number: 1})) for number, by in enumerate((first, second))]
+    assert strip_message(samples.request(payload=b"x", aggregator=second.address)) == REQUEST
+    proposals = [
+        strip_message(samples.proposal(by, {number: 1})) for number, by in enumerate((first, second))
+    ]
     assert proposals[0] == proposals[1] is not None
     assert proposals[0] is not None
     assert decode_record(encode_record({proposals[0]: 1})) == {proposals[0]: 1}

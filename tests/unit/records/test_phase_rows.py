@@ -6,7 +6,7 @@ import pytest
 from rich.text import Text
 from samples import DEADLINE, EXECUTION, OPERATORS, STARTED, STARTED_AT, phase
 
-from hourglass.cli.executions.phase_tree import tree_of
+from hourglass.cli.executions.phase_tree import build_phase_tree
 from hourglass.records.phase_rows import phase_rows
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState, apply
@@ -49,7 +49,7 @@ WORKED = known(ahead=True, unmined=False)
 def test_beside_the_chain_s_word_stands_what_an_aggregator_knows_before_it(
     execution: ExecutionState, snapshots: list[dict[str, Any]], shown: str
 ) -> None:
-    (drawn,) = tree_of("", phase_rows(execution, [], DEFINITION, STARTED_AT, snapshots)).children
+    (drawn,) = build_phase_tree("", phase_rows(execution, [], DEFINITION, STARTED_AT, snapshots)).children
     assert isinstance(drawn.label, Text)
     assert drawn.label.plain.split("  ")[2] == shown
 

@@ -8,9 +8,9 @@ from samples import EXECUTION
 from hourglass.errors import ConfigError
 from hourglass.records.answers import Source
 from hourglass.records.event_log import EventLog
-from hourglass.records.executions import ExecutionFilter, listed, page_of
+from hourglass.records.executions import ExecutionFilter, list_executions, next_page
 from hourglass.records.read_position import ReadPosition, with_cursor
-from hourglass.records.timeline import TimelineEntry, all_read, not_before, unread
+from hourglass.records.timeline import TimelineEntry, end_position, entries_since, unread_entries
 from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
@@ -48,26 +48,26 @@ def again(told: ReadPosition) -> ReadPosition:
 
 def test_what_was_told_does_not_come_again_and_what_is_new_does() -> None:
     before = [happened("PhaseStarted", 1_000), said("a", 1_000.5), remembered("x")]
-    cursor = again(all_read(before, BlockNumber(1_001)))
-    assert unread(before, cursor) == []
+    cursor = again(end_position(before, BlockNumber(1_001)))
+    assert unread_entries(before, cursor) == []
     late, new = said("b", 1_000.4), happened("PhaseCompleted", 1_002)
     now = [before[0], late, *before[1:], remembered("y"), new]
-    assert unread(now, cursor) == [late, remembered("y"), new]
-    assert unread(now, again(all_read(now, BlockNumber(9_000)))) == []
+    assert unread_entries(now, cursor) == [late, remembered("y"), new]
+    assert unread_entries(now, again(end_position(now, BlockNumber(9_000)))) == []
 
 
 def test_what_a_reorg_moves_is_known_again_and_what_it_changes_is_new() -> None:
     done = happened("PhaseCompleted", 1_000)
-    cursor = again(all_read([done], BlockNumber(1_001)))
-    assert unread([happened("PhaseCompleted", 1_003)], cursor) == []
+    cursor = again(end_position([done], BlockNumber(1_001)))
+    assert unread_entries([happened("PhaseCompleted", 1_003)], cursor) == []
     other = replace(done, detail="result 0x02")
-    assert unread([other], cursor) == [other]
+    assert unread_entries([other], cursor) == [other]
 
 
 def test_an_answer_about_an_open_attempt_is_told_however_old_the_attempt_is() -> None:
     started = happened("PhaseStarted", 10)
-    cursor = again(all_read([started], BlockNumber(5_000)))
-    assert unread([started, remembered("slow")], cursor) == [remembered("slow")]
+    cursor = again(end_position([started], BlockNumber(5_000)))
+    assert unread_entries([started, remembered("slow")], cursor) == [remembered("slow")]
     assert len(str(cursor)) < 40, "what is settled need not be remembered"
 
 
@@ -75,7 +75,7 @@ def test_a_time_is_a_place_as_well() -> None:
     first, second = happened("PhaseStarted", 10), happened("PhaseTimedOut", 20)
     answer = remembered("x")
     assert first.at is not None
-    assert not_before([first, answer, second], first.at + 1) == [answer, second]
+    assert entries_since([first, answer, second], first.at + 1) == [answer, second]
 
 
 def test_only_the_last_row_has_the_cursor() -> None:
@@ -92,19 +92,19 @@ def test_a_cursor_that_was_cut_is_refused_and_a_time_is_none() -> None:
 
 async def test_executions_that_have_changed_come_once_also_if_there_are_more_than_one_page() -> None:
     async with chain_in_memory() as world:
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         log = EventLog(world.chain)
 
         async def page(told: ReadPosition | None, limit: int) -> tuple[list[bytes], ReadPosition]:
             await log.read()
-            shown, place = page_of(await listed(log, ExecutionFilter()), log, told, limit)
+            shown, place = next_page(await list_executions(log, ExecutionFilter()), log, told, limit)
             return [one.execution.execution_id for one in shown], again(place)
 
-        old = [await world.executed(workflow) for _ in range(3)]
+        old = [await world.execute(workflow) for _ in range(3)]
         shown, place = await page(None, 2)
         assert shown == [old[2], old[1]], "the newest"
         assert await page(place, 2) == ([], place)
-        new = [await world.executed(workflow) for _ in range(3)]
+        new = [await world.execute(workflow) for _ in range(3)]
         shown, place = await page(place, 2)
         assert shown == new[:2]
         shown, place = await page(place, 2)
@@ -114,6 +114,8 @@ async def test_executions_that_have_changed_come_once_also_if_there_are_more_tha
         await world.send(await world.submission(old[0], PHASE, b"long" * 1_000))
         assert (await page(place, 2))[0] == [old[0]], "it has ended since"
         (first,) = (
-            one for one in await listed(log, ExecutionFilter()) if one.execution.execution_id == old[0]
+            one
+            for one in await list_executions(log, ExecutionFilter())
+            if one.execution.execution_id == old[0]
         )
         assert first.result == "0x" + b"long".hex() * 1_000

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.certificate.slots import MAX_TASK_BYTES
-from hourglass.records.result_text import read
+from hourglass.records.result_text import decode_for_display
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.series import Series, TickValue, encode_series
 from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXTS
@@ -29,26 +29,26 @@ from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXTS
     ],
 )
 def test_a_value_is_shown_as_what_it_most_likely_is(data: bytes, form: str, text: str) -> None:
-    reading = read(data)
+    reading = decode_for_display(data)
     assert (reading.form, reading.text) == (form, text)
 
 
 def test_a_tick_s_value_says_whether_it_ends_the_series() -> None:
-    assert read(TickValue(False, INT.encode(5)).encode(), of_tick=True).text == "5"
-    assert read(TickValue(True, INT.encode(5)).encode(), of_tick=True).text == "5, and stop"
+    assert decode_for_display(TickValue(False, INT.encode(5)).encode(), of_tick=True).text == "5"
+    assert decode_for_display(TickValue(True, INT.encode(5)).encode(), of_tick=True).text == "5, and stop"
 
 
 @given(st.binary(max_size=300))
 def test_any_bytes_can_be_shown(data: bytes) -> None:
-    assert read(data).text
-    assert read(data, of_tick=True).text
+    assert decode_for_display(data).text
+    assert decode_for_display(data, of_tick=True).text
 
 
 def test_a_series_of_series_of_series_is_shown_as_well() -> None:
     data = b""
     while len(data) < MAX_TASK_BYTES - 1_000:
         data = encode_series(Series(1, {Tick(1): data}))
-    assert read(data).form == "series"
+    assert decode_for_display(data).form == "series"
 
 
 @pytest.mark.parametrize(
@@ -64,4 +64,4 @@ def test_a_series_of_series_of_series_is_shown_as_well() -> None:
     ],
 )
 def test_within_a_sentence_a_value_is_brief(data: bytes, told: str) -> None:
-    assert read(data).brief == told
+    assert decode_for_display(data).brief == told

@@ -28,11 +28,11 @@ from web_server import listening
 
 from hourglass.chain.config import ChainConfig
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.executions.status import ask_aggregators
+from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.records.node_logs import LogReader, read_logs
-from hourglass.records.sources import MAX_BEHIND_S, Sources
+from hourglass.records.sources import MAX_AGGREGATOR_LAG_S, Sources
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
@@ -77,7 +77,7 @@ async def test_what_speaks_no_http_is_no_aggregator_either() -> None:
         url = "http://{}:{}".format(*server.sockets[0].getsockname())
         assert (await explained(url)).cause is Reason.FORGOTTEN
         network = NetworkConfig(chain=CHAIN, aggregators=(url,))
-        assert await asyncio.to_thread(ask_aggregators, network, EXECUTION) == []
+        assert await asyncio.to_thread(fetch_phase_reports, network, EXECUTION) == []
 
 
 async def test_an_aggregator_that_has_forgotten_hides_none_that_remembers() -> None:
@@ -89,14 +89,16 @@ async def test_an_aggregator_that_has_forgotten_hides_none_that_remembers() -> N
 
     async with listening(remembers()) as restarted, listening(remembers({"phase": 0})) as other:
         network = NetworkConfig(chain=CHAIN, aggregators=(restarted, other))
-        assert await asyncio.to_thread(ask_aggregators, network, EXECUTION) == [{"phase": 0}]
+        assert await asyncio.to_thread(fetch_phase_reports, network, EXECUTION) == [{"phase": 0}]
 
 
 async def test_an_aggregator_that_is_behind_is_named_also_if_it_wants_a_token() -> None:
     async def answer(request: web.Request) -> web.Response:
         if request.headers.get("Authorization") != "Bearer let me in":
             return web.json_response({"error": "This request requires the console's token."}, status=401)
-        return web.json_response({"phases": [], "checks": {}, "chain_time": OPEN.as_of - MAX_BEHIND_S - 1})
+        return web.json_response(
+            {"phases": [], "checks": {}, "chain_time": OPEN.as_of - MAX_AGGREGATOR_LAG_S - 1}
+        )
 
     async with listening(web.get("/{any:.*}", answer)) as url:
         verdict = await explained(url, "let me in")
@@ -151,7 +153,7 @@ def test_signatures_that_no_longer_counted_are_the_cause_though_no_aggregator_an
     everybody = tuple(answer(number) for number in range(len(OPERATORS)))
     ended = heard_later(answers=everybody, bn254_end=STARTED_AT)
     assert ended.cause is Reason.BN254_ENDED
-    assert VerdictText(ended, {}).proofs()[-1]["who"] == "the contract"
+    assert VerdictText(ended, {}).detail_rows()[-1]["who"] == "the contract"
     in_time = heard_later(answers=everybody, bn254_end=DEADLINE)
     assert in_time.cause is heard_later(answers=everybody).cause is Reason.NOT_MINED
 
@@ -256,7 +258,7 @@ def test_a_bus_that_fails_is_reported_and_not_waited_for_again() -> None:
     failures: list[BusError] = []
 
     class Failing(MemoryBus):
-        async def remembers_since(self, stream: str) -> float | None:
+        async def history_complete_since(self, stream: str) -> float | None:
             raise BusError(Reason.BUS_UNREACHABLE, "nats://away: no answer in time")
 
     async def ask() -> None:

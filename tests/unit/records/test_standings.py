@@ -31,14 +31,14 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import message_hash
 from hourglass.reasons import Reason
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.bus_answers import MAX_ANSWERS
-from hourglass.records.participation_record import bare
-from hourglass.records.scores import scores_of
-from hourglass.records.standings import Latency, Standing, judge, judge_all
+from hourglass.records.bus_answers import MAX_DIGESTS_PER_OPERATOR
+from hourglass.records.participation_record import strip_message
+from hourglass.records.scores import compute_scores
+from hourglass.records.standings import Latency, ParticipationOutcome, judge, judge_all
 from hourglass.workflow.identifiers import InputsHash, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import Series, TickValue, encode_series
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.wire import Message
 
 CERTIFIED = attempt((0, 1))
@@ -126,8 +126,8 @@ def test_a_refusal_tells_its_reason_and_an_answer_after_it_counts() -> None:
     assert [(one.standing.value, one.reason) for one in parts[3:]] == [("in_time", ""), ("refused", "bad")]
 
 
-AHEAD = samples.OBSERVATION_SLOT.in_round(FIRST_ROUND_AHEAD)
-ASKED_AHEAD = bare(samples.request(certified=()))
+AHEAD = samples.OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
+ASKED_AHEAD = strip_message(samples.request(certified=()))
 assert ASKED_AHEAD is not None
 BEFORE_START = ms(-8)
 
@@ -135,7 +135,7 @@ BEFORE_START = ms(-8)
 def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have_signed_it_so_before() -> (
     None
 ):
-    ahead = attempt((0, 1), round=FIRST_ROUND_AHEAD)
+    ahead = attempt((0, 1), round=FIRST_SPECULATIVE_ROUND)
     said: dict[Message, int] = {
         ASKED_AHEAD: ms(-9),
         answer(0, slot=AHEAD): BEFORE_START,
@@ -145,7 +145,7 @@ def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have
     assert standings(ahead, said) == ["in_time", "in_time", "wrong", "ahead", "ahead"]
     assert judged(ahead, said).participations[0].latency == Latency(1_000, samples.TIMEOUT_S * 1_000, True)
     assert latency(ahead, {}) is None, "nobody knows when it was asked"
-    again = attempt((3,), round=FIRST_ROUND_AHEAD)
+    again = attempt((3,), round=FIRST_SPECULATIVE_ROUND)
     first, second, third = (
         [part.standing.value for part in one.participations]
         for one in judge_all([ahead, again, ahead], {}, entropy)
@@ -156,7 +156,7 @@ def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have
 
 
 def test_who_has_signed_ahead_for_inputs_that_did_not_come_can_t_sign_again_and_is_not_judged() -> None:
-    ahead, other = attempt((0, 1), round=FIRST_ROUND_AHEAD), InputsHash(b"\x17" * 32)
+    ahead, other = attempt((0, 1), round=FIRST_SPECULATIVE_ROUND), InputsHash(b"\x17" * 32)
     digest = samples.TABLE.digest(message_hash(AHEAD, samples.SET, other, RESULT))
     signature = sign(samples.KEYS[2], digest, samples.BACKEND).to_bytes()
     in_vain = replace(answer(2, slot=AHEAD), inputs_hash=other, signature=signature)
@@ -200,7 +200,7 @@ def test_who_asks_before_the_phase_has_begun_makes_nobody_slow() -> None:
 
 def test_where_a_proposal_decides_the_bytes_latency_runs_from_that() -> None:
     coordinated = attempt((0, 1), phase_type=PhaseType.COORDINATION)
-    proposal = bare(samples.proposal(samples.AGGREGATORS[0], {0: 1}))
+    proposal = strip_message(samples.proposal(samples.AGGREGATORS[0], {0: 1}))
     assert proposal is not None
     found = latency(coordinated, {REQUEST: SOON, proposal: ms(0.9), answer(0): IN_TIME})
     assert found is not None
@@ -232,7 +232,7 @@ def test_ticks_are_counted_beside_the_phase_by_the_values_that_the_series_has() 
     }
     parts = judged(ticking, said).participations
     assert [(one.ticks, one.ticks_certified) for one in parts[:3]] == [(2, 2), (0, 2), (1, 2)]
-    assert [one.standing for one in parts[:2]] == [Standing.IN_TIME] * 2
+    assert [one.standing for one in parts[:2]] == [ParticipationOutcome.IN_TIME] * 2
     assert judged(ticking, {}).participations[0].ticks_certified == 0, "nobody remembers any"
 
 
@@ -254,7 +254,7 @@ def test_forged_answers_change_nothing(data: st.DataObject, one: PhaseAttempt) -
 def test_what_anybody_may_claim_changes_no_share(data: st.DataObject, one: PhaseAttempt) -> None:
     real = data.draw(honest(one.table))
     claims = {refused(data.draw(members), one.table): data.draw(times), REQUEST: data.draw(times)}
-    before, after = (scores_of(judged(one, said).participations) for said in (real, {**claims, **real}))
+    before, after = (compute_scores(judged(one, said).participations) for said in (real, {**claims, **real}))
     assert [(s.counted, s.share_bps) for s in before] == [(s.counted, s.share_bps) for s in after]
 
 
@@ -270,20 +270,22 @@ def test_the_order_of_what_was_said_does_not_matter_and_what_is_proven_is_enough
 
 
 def test_a_flood_by_an_operator_is_not_read_to_its_end_and_hides_no_answer() -> None:
-    flood: dict[Message, int] = {answer(0, b"%d" % number): IN_TIME for number in range(3 * MAX_ANSWERS)}
+    flood: dict[Message, int] = {
+        answer(0, b"%d" % number): IN_TIME for number in range(3 * MAX_DIGESTS_PER_OPERATOR)
+    }
     said: dict[Message, int] = {**flood, answer(0): IN_TIME, answer(3): IN_TIME}
     found = judged(CERTIFIED, said)
     assert [one.standing.value for one in found.participations][::3] == ["wrong", "in_time"]
-    assert len(found.proven) == MAX_ANSWERS + 1
+    assert len(found.proven) == MAX_DIGESTS_PER_OPERATOR + 1
     assert {answer(0), answer(3)} <= found.proven.keys()
 
 
 def test_saying_one_answer_over_and_over_hides_no_other_one() -> None:
     """An attestation says more than is signed: whoever changes the rest has another message, as valid as the first."""
     said: dict[Message, int] = {answer(2, OTHER): IN_TIME, answer(2): IN_TIME}
-    for number in range(MAX_ANSWERS):
+    for number in range(MAX_DIGESTS_PER_OPERATOR):
         said[replace(answer(2), reference_timestamp=ReferenceTimestamp(number))] = IN_TIME
-    assert judged(CERTIFIED, said).participations[2].standing is Standing.WRONG
+    assert judged(CERTIFIED, said).participations[2].standing is ParticipationOutcome.WRONG
 
 
 def test_a_result_of_a_continuous_phase_that_is_no_series_has_no_ticks() -> None:

@@ -12,7 +12,7 @@ from hourglass.records.answers import NOTHING_KNOWN
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.status_answers import answers_of, ticks_of
 from hourglass.records.verdict import Verdict, explain, with_ticks
-from hourglass.records.verdict_text import VerdictText, ticks_named
+from hourglass.records.verdict_text import VerdictText, format_tick_numbers
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
@@ -88,8 +88,10 @@ def test_a_completed_series_says_which_ticks_it_lacks_and_for_whose_sake() -> No
     assert (
         "3 of 4 ticks reached their quorum. Tick 2 timed out at 60.0 % of the 66.67 % it needed: operator-1 (40.0 %) "
         "did not sign: the handler raised an exception. Tick 3 completed with 92.0 % of the stake"
-    ) in VerdictText(verdict, NAMES).whole()
-    assert {one["who"]: one["ticks"] for one in VerdictText(verdict, NAMES).proofs() if one["ticks"]} == {
+    ) in VerdictText(verdict, NAMES).full_text()
+    assert {
+        one["who"]: one["ticks"] for one in VerdictText(verdict, NAMES).detail_rows() if one["ticks"]
+    } == {
         "operator-1": "tick 2",
         "operator-5": "tick 3",
     }
@@ -109,8 +111,10 @@ def test_who_signed_another_value_at_a_tick_is_told_with_both_values(cut_short: 
     attempt = replace(RUNNING, status=PhaseStatus.TIMED_OUT) if cut_short else DONE
     verdict = verdict_of(attempt, snapshot(known(1, EVERYBODY), tick))
     told = "operator-2 and operator-3 (40.0 %) signed other values (4998, and stop, the others 5001)"
-    assert told in VerdictText(verdict, NAMES).whole()
-    details = {one["detail"] for one in VerdictText(verdict, NAMES).proofs() if one["reason"] == "disagreed"}
+    assert told in VerdictText(verdict, NAMES).full_text()
+    details = {
+        one["detail"] for one in VerdictText(verdict, NAMES).detail_rows() if one["reason"] == "disagreed"
+    }
     assert details == {"it signed 4998, and stop"}
 
 
@@ -142,7 +146,7 @@ def test_while_ticks_are_worked_nobody_is_missing_from_a_series_that_nobody_has_
     verdict = verdict_of(RUNNING, told)
     assert verdict.misses == ()
     assert verdict.cause is Reason.NO_ANSWER, "the tick that is being worked has no answer yet"
-    assert "2 of 2 ticks reached their quorum. Tick 3 is open" in VerdictText(verdict, NAMES).whole()
+    assert "2 of 2 ticks reached their quorum. Tick 3 is open" in VerdictText(verdict, NAMES).full_text()
 
 
 def test_who_finds_a_tick_over_has_been_away_unless_somebody_knows_better() -> None:
@@ -169,4 +173,4 @@ def test_without_any_witness_a_running_series_has_no_ticks_to_tell_of() -> None:
 )
 def test_ticks_in_a_row_are_told_as_a_span(ticks: list[int], told: str) -> None:
     verdicts = [explain(RUNNING.at_tick(Tick(one), PhaseStatus.TIMED_OUT), NOTHING_KNOWN) for one in ticks]
-    assert ticks_named(verdicts) == told
+    assert format_tick_numbers(verdicts) == told

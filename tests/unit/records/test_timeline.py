@@ -23,19 +23,19 @@ from samples import (
     request,
 )
 
-from hourglass.certificate.slots import OBSERVED_AHEAD
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK
 from hourglass.reasons import Reason
 from hourglass.records.answers import Source
 from hourglass.records.node_logs import parse_line
 from hourglass.records.timeline import (
     TimelineEntry,
-    concerns,
+    deduplicate,
     entries_of_snapshots,
     entry_of_event,
     entry_of_line,
     entry_of_message,
-    merged,
-    once,
+    matches_filter,
+    merge_timeline,
 )
 from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseTimedOut, WorkflowRegistered
 from hourglass.workflow.identifiers import (
@@ -49,7 +49,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.series import TickValue
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.value_codecs import INT
 
 NAMES = {str(OPERATORS[0]): "operator-1"}
@@ -128,7 +128,7 @@ def test_answers_stand_before_what_ended_their_attempt_and_at_the_end_while_it_i
     def answer(attempt: int) -> TimelineEntry:
         return TimelineEntry(None, Source.AGGREGATOR, EXECUTION, PHASE, attempt, "Attested")
 
-    timeline = merged([event(STARTED), TIMED_OUT], [answer(2), answer(1)], [])
+    timeline = merge_timeline([event(STARTED), TIMED_OUT], [answer(2), answer(1)], [])
     assert [(one.what, one.attempt) for one in timeline] == [
         ("PhaseStarted", 1),
         ("Attested", 1),
@@ -141,7 +141,7 @@ def test_lines_stand_by_their_clocks_and_never_before_what_caused_them() -> None
     def said(at: float) -> TimelineEntry:
         return TimelineEntry(at, Source.LOG, EXECUTION, PHASE, None, f"at {at}")
 
-    timeline = merged(
+    timeline = merge_timeline(
         [event(STARTED), TIMED_OUT], [], [said(1_700_000_800.0), said(1_700_000_100.0), said(5.0)]
     )
     assert [one.what for one in timeline] == [
@@ -156,14 +156,14 @@ def test_lines_stand_by_their_clocks_and_never_before_what_caused_them() -> None
 def test_what_was_said_in_the_second_of_a_phase_s_end_stands_before_it() -> None:
     said = TimelineEntry(1_700_000_701.9, Source.BUS, EXECUTION, PHASE, 1, "Attested")
     later = replace(said, at=1_700_000_702.0, what="Refused")
-    timeline = merged([event(STARTED), TIMED_OUT], [], [later, said])
+    timeline = merge_timeline([event(STARTED), TIMED_OUT], [], [later, said])
     assert [one.what for one in timeline] == ["PhaseStarted", "Attested", "PhaseTimedOut", "Refused"]
 
 
 def test_a_later_attempt_is_not_spoken_of_before_it_has_begun() -> None:
     again = event(replace(STARTED, attempt=Attempt(2)), 1_700_000_702)
     fast = TimelineEntry(1_700_000_701.5, Source.BUS, EXECUTION, PHASE, 2, "Asked")
-    timeline = merged([event(STARTED), TIMED_OUT, again], [], [fast])
+    timeline = merge_timeline([event(STARTED), TIMED_OUT, again], [], [fast])
     assert [one.what for one in timeline] == ["PhaseStarted", "PhaseTimedOut", "PhaseStarted", "Asked"]
 
 
@@ -172,7 +172,7 @@ def test_what_somebody_says_again_is_shown_once_with_its_first_time() -> None:
         TimelineEntry(at, Source.LOG, EXECUTION, PHASE, None, "it fails", "operator-1")
         for at in (3.0, 1.0, 2.0)
     ]
-    assert once(said) == [said[1]]
+    assert deduplicate(said) == [said[1]]
 
 
 def test_of_one_operator_its_own_words_are_shown_and_the_chain_s() -> None:
@@ -180,7 +180,7 @@ def test_of_one_operator_its_own_words_are_shown_and_the_chain_s() -> None:
     mine, theirs = (
         TimelineEntry(1.0, Source.BUS, EXECUTION, PHASE, 1, "Attested", who) for who in ("me", "you")
     )
-    chosen = [one for one in (chain, mine, theirs) if concerns(one, frozenset({EXECUTION}), None, "me")]
+    chosen = [one for one in (chain, mine, theirs) if matches_filter(one, frozenset({EXECUTION}), None, "me")]
     assert chosen == [chain, mine]
 
 
@@ -190,9 +190,13 @@ def test_a_phase_is_shown_with_what_happened_to_its_whole_execution_and_nobody_e
         TimelineEntry(1.0, Source.CHAIN, EXECUTION, PhaseIndex(n), 1, "PhaseStarted") for n in (0, 1)
     )
     theirs = TimelineEntry(1.0, Source.CHAIN, OTHER, PHASE, 1, "PhaseStarted")
-    chosen = [one for one in (whole, mine, next_, theirs) if concerns(one, frozenset({EXECUTION}), PHASE)]
+    chosen = [
+        one for one in (whole, mine, next_, theirs) if matches_filter(one, frozenset({EXECUTION}), PHASE)
+    ]
     assert chosen == [whole, mine]
-    everything = [one for one in (whole, mine, next_, theirs) if concerns(one, frozenset({EXECUTION}), None)]
+    everything = [
+        one for one in (whole, mine, next_, theirs) if matches_filter(one, frozenset({EXECUTION}), None)
+    ]
     assert everything == [whole, mine, next_]
 
 
@@ -217,10 +221,10 @@ def test_what_was_said_at_a_tick_is_told_as_its_value() -> None:
 
 
 def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_it() -> None:
-    ahead = OBSERVATION_SLOT.in_round(FIRST_ROUND_AHEAD)
+    ahead = OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
     said = (
         request(certified=()),
-        observation_message(0, 5, slot=OBSERVATION_SLOT.at_tick(OBSERVED_AHEAD)),
+        observation_message(0, 5, slot=OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)),
         proposal(AGGREGATORS[0], {0: 5}, ahead.round),
         attestation(0, INT.encode(5), ahead),
         refusal(1, "not_ahead"),
@@ -235,8 +239,8 @@ def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_i
     assert all("tick" not in dict(one.data) for one in heard)
     done = event(PhaseCompleted(EXECUTION, PHASE, Attempt(1), ahead.round, b"\x05", 9, 10, OPERATORS[0]))
     assert done.detail.startswith("the round ahead of its start, result")
-    assert dict(done.data)["round"] == FIRST_ROUND_AHEAD, "programs read the number"
-    assert merged([event(STARTED), done], [], heard) == [*heard, event(STARTED), done]
+    assert dict(done.data)["round"] == FIRST_SPECULATIVE_ROUND, "programs read the number"
+    assert merge_timeline([event(STARTED), done], [], heard) == [*heard, event(STARTED), done]
 
 
 def test_the_history_of_a_busy_workflow_is_told_in_no_time() -> None:
@@ -254,7 +258,7 @@ def test_the_history_of_a_busy_workflow_is_told_in_no_time() -> None:
         ]
     events.sort(key=lambda one: one.at or 0.0)
     began = time.process_time()
-    assert len(merged(events, [], lines)) == len(events) + len(lines)
+    assert len(merge_timeline(events, [], lines)) == len(events) + len(lines)
     assert time.process_time() - began < 5 * PATIENCE
 
 

@@ -18,8 +18,8 @@ from hourglass.records.answers import (
     Problem,
     SignedResult,
     Source,
-    joined,
-    with_problems,
+    answers_from_problems,
+    merge_answers,
 )
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.status_answers import answers_of
@@ -29,7 +29,7 @@ from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, Digest, Round, StakeWeight
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_conditions import Always
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.value_codecs import INT
@@ -98,7 +98,7 @@ def test_a_completed_phase_says_who_was_outvoted_with_what() -> None:
 
 def test_who_signs_the_result_ahead_of_the_start_or_after_it_has_said_the_same() -> None:
     heard = answers({A: [0, 1, 2]})
-    ahead = SignedResult(Digest(b"\x0c" * 32), FIRST_ROUND_AHEAD, RESULTS[A])
+    ahead = SignedResult(Digest(b"\x0c" * 32), FIRST_SPECULATIVE_ROUND, RESULTS[A])
     other = replace(ahead, result=RESULTS[B])
     by_operator = dict(heard.by_operator)
     by_operator |= {OPERATORS[0]: Answer(signed=(*by_operator[OPERATORS[0]].signed, ahead))}
@@ -188,26 +188,31 @@ def test_an_operator_that_was_away_until_the_phase_was_over_never_answered(
     ended = attempt(status=status, certified=certified if status is PhaseStatus.COMPLETED else None)
     heard = answers({A: [1, 2]})
     back = Problem(Reason.PHASE_NOT_OPEN.code, Source.BUS, f"The phase is {status.name}.", ended_at + 40.0)
-    verdict = explain(ended, joined((heard, with_problems({OPERATORS[0]: back}))))
+    verdict = explain(ended, merge_answers((heard, answers_from_problems({OPERATORS[0]: back}))))
     assert verdict.misses_by_code.keys() == {Reason.NO_ANSWER.code}
     assert "received the request after the phase had ended" in verdict.misses[0].problem.detail
     assert verdict.cause is (None if status is PhaseStatus.COMPLETED else Reason.NO_ANSWER)
     # It waited for blocks to stand on the phase's start, and says so.
     early = replace(back, detail="12 must stand on it.", at=STARTED_AT + 1.0)
-    assert explain(ended, joined((heard, with_problems({OPERATORS[0]: early})))).misses[0].problem == early
+    assert (
+        explain(ended, merge_answers((heard, answers_from_problems({OPERATORS[0]: early})))).misses[0].problem
+        == early
+    )
 
 
 def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
     back = {
         who: Problem(Reason.DEADLINE_PASSED.code, Source.BUS, "", DEADLINE + 35.0) for who in OPERATORS[:3]
     }
-    late = explain(attempt(), replace(with_problems(back), is_complete=True, asked_at=DEADLINE + 34.0))
+    late = explain(
+        attempt(), replace(answers_from_problems(back), is_complete=True, asked_at=DEADLINE + 34.0)
+    )
     assert (late.cause, late.misses) == (Reason.NOT_ASKED, ())
     assert sentence(late).startswith(
         "Phase 0 (agree) timed out at 0.0 % of the 66.67 % it needed: no aggregator sent the operators a request "
         "for the phase (the first request came 34 s after the deadline"
     )
-    one_was_there = joined((late.answers, Answers(asked_at=STARTED_AT + 1.0)))
+    one_was_there = merge_answers((late.answers, Answers(asked_at=STARTED_AT + 1.0)))
     in_time = explain(attempt(), one_was_there)
     assert in_time.cause is Reason.NO_ANSWER
     assert len(in_time.misses) == len(OPERATORS)
@@ -238,22 +243,22 @@ def test_a_gate_that_stayed_shut_is_no_operators_fault() -> None:
 
 
 def test_where_nobody_remembers_nothing_is_said_of_anybody_else() -> None:
-    own_log = with_problems({OPERATORS[4]: Problem("handler_failed", Source.LOG)})
-    verdict = explain(attempt(), joined((NOTHING_KNOWN, own_log)))
+    own_log = answers_from_problems({OPERATORS[4]: Problem("handler_failed", Source.LOG)})
+    verdict = explain(attempt(), merge_answers((NOTHING_KNOWN, own_log)))
     assert verdict.cause is Reason.FORGOTTEN
     assert [one.operator for one in verdict.misses] == [OPERATORS[4]], "its own log says so"
     assert "the cause is unknown" in sentence(verdict)
 
 
 def test_a_signature_stands_above_any_word_and_an_earlier_witness_above_a_later_one() -> None:
-    logged = with_problems(
+    logged = answers_from_problems(
         {
             OPERATORS[0]: Problem("performer_crashed", Source.LOG),
             OPERATORS[1]: Problem("handler_failed", Source.LOG),
             STRANGER: Problem("handler_failed", Source.LOG),
         }
     )
-    verdict = explain(attempt(), joined((answers({A: [1]}, {0: Reason.HANDLER_TIMED_OUT}), logged)))
+    verdict = explain(attempt(), merge_answers((answers({A: [1]}, {0: Reason.HANDLER_TIMED_OUT}), logged)))
     assert verdict.signed == (OPERATORS[1],)
     assert problems(verdict)[OPERATORS[0]] == "handler_timed_out"
     assert STRANGER not in problems(verdict)
@@ -310,11 +315,13 @@ def test_whoever_is_in_the_set_is_accounted_for_once_and_stake_adds_up(
 def test_every_reason_makes_a_sentence_and_a_line_of_proof(reason: Reason) -> None:
     teller = VerdictText(explain(attempt(), answers({A: [1]}, {0: reason})), NAMES)
     assert "operator-1 (40.0 %)" in teller.sentence()
-    assert all(row["reason"] for row in teller.proofs())
+    assert all(row["reason"] for row in teller.detail_rows())
 
 
 def test_a_reason_of_a_later_release_is_told_by_its_code() -> None:
-    newer = replace(with_problems({OPERATORS[0]: Problem("moon_phase", Source.AGGREGATOR)}), is_complete=True)
+    newer = replace(
+        answers_from_problems({OPERATORS[0]: Problem("moon_phase", Source.AGGREGATOR)}), is_complete=True
+    )
     verdict = explain(attempt(phase=phase(consensus_threshold=BasisPoints(10_000))), newer)
     assert "moon_phase, a reason that this release does not know" in sentence(verdict)
 
@@ -372,7 +379,7 @@ def test_an_aggregator_that_restarted_does_not_hide_what_the_bus_still_knows_of_
         answers({}, {0: reason}) for reason in (Reason.HANDLER_TIMED_OUT, Reason.HANDLER_WRONG_TYPE)
     )
     for parts in ((later, first), (first, later)):
-        assert joined(parts).problems[OPERATORS[0]].reason is Reason.HANDLER_WRONG_TYPE
+        assert merge_answers(parts).problems[OPERATORS[0]].reason is Reason.HANDLER_WRONG_TYPE
 
 
 def test_a_phase_that_an_older_contract_skipped_though_results_met_its_condition_tells_who_was_missing() -> (

@@ -8,7 +8,7 @@ import pytest
 from aggregator.attempt.events import Effect, Event
 from aggregator.attempt.session import PhaseSession
 from hourglass.bls.signatures import default_backend
-from hourglass.replay.aggregator_decision import decide
+from hourglass.replay.aggregator_decision import replay_decision
 from hourglass.replay.attempts import RecordedAttempt, attempts_of
 from hourglass.replay.recording import RecordedMessage
 from hourglass.replay.recording_file import decode_recording
@@ -43,8 +43,8 @@ def repeating(times: int) -> RecordedAttempt:
 def test_what_an_operator_repeats_is_heard_again_as_often_as_it_was_said_and_not_in_squares(
     heard: list[Event],
 ) -> None:
-    assert decide(repeating(5), default_backend(), bytes) is None
+    assert replay_decision(repeating(5), default_backend(), bytes) is None
     few = len(heard)
     heard.clear()
-    assert decide(repeating(25), default_backend(), bytes) is None
+    assert replay_decision(repeating(25), default_backend(), bytes) is None
     assert few < len(heard) < 7 * few

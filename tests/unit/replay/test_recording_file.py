@@ -15,13 +15,13 @@ from hourglass.certificate.ecdsa import sign_digest
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.replay.findings import ReplayFinding, ReplayVerdict
-from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, recordable
+from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, sanitize_for_recording
 from hourglass.replay.recording_file import (
     MAX_MESSAGES,
     MAX_VALUES,
     decode_recording,
     encode_recording,
-    sealed,
+    wrap_content,
 )
 from hourglass.replay.replaying import replay, replay_definition
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
@@ -77,7 +77,7 @@ def test_a_damaged_file_is_refused_and_says_what_does_not_match(data: bytes, why
 
 
 def test_a_small_file_cannot_take_gigabytes() -> None:
-    data = sealed(msgpack.packb([[[]] * MAX_MESSAGES] * 64))
+    data = wrap_content(msgpack.packb([[[]] * MAX_MESSAGES] * 64))
     assert len(data) < 100_000
     with pytest.raises(ConfigError, match=f"more than {MAX_VALUES:,} values"):
         decode_recording(data)
@@ -184,7 +184,7 @@ def test_an_attestation_that_its_operator_has_not_signed_is_named() -> None:
 
 def test_what_an_error_s_text_may_quote_is_not_recorded() -> None:
     refused = replace(refusal(0, "handler_failed"), detail="GET https://prices.example.org/?key=secret")
-    assert recordable(refused) == replace(refused, detail="")
-    assert recordable(request(wanted=(OPERATORS[0],))) == recordable(request()), (
+    assert sanitize_for_recording(refused) == replace(refused, detail="")
+    assert sanitize_for_recording(request(wanted=(OPERATORS[0],))) == sanitize_for_recording(request()), (
         "asked again, it is the same question"
     )

@@ -9,10 +9,10 @@ import pytest
 import samples
 
 from hourglass.bls.signatures import sign
-from hourglass.certificate.certification import AnyCertificate, BadSignatures, certify_together, verify_any
+from hourglass.certificate.certification import AnyCertificate, BadSignatures, certify_batch, verify_any
 from hourglass.certificate.ticks import are_all_signed
 from hourglass.runtime import batch_verifier as shared_pairings
-from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import MessageHash
 
 
@@ -23,14 +23,14 @@ def sizes(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     def counted(signed: Sequence[Any], *rest: Any) -> Any:
         found.append(len(signed))
-        return certify_together(signed, *rest)
+        return certify_batch(signed, *rest)
 
-    monkeypatch.setattr(shared_pairings, "certify_together", counted)
+    monkeypatch.setattr(shared_pairings, "certify_batch", counted)
     return found
 
 
 async def certified(
-    checks: SharedChecks, number: int, signers: Sequence[int] = range(5), liar: int | None = None
+    checks: BatchVerifier, number: int, signers: Sequence[int] = range(5), liar: int | None = None
 ) -> AnyCertificate | BadSignatures:
     """Of phase `number`. The liar has signed something else."""
     about = MessageHash(bytes([number]) * 32)
@@ -43,7 +43,7 @@ async def certified(
 
 
 async def test_what_is_ready_together_is_checked_together(sizes: list[int]) -> None:
-    checks = SharedChecks()
+    checks = BatchVerifier()
     # Two have other signers, so their keys differ.
     made = await asyncio.gather(*(certified(checks, n, range(5 - n // 3)) for n in range(5)))
     assert sizes == [5]
@@ -54,7 +54,7 @@ async def test_what_is_ready_together_is_checked_together(sizes: list[int]) -> N
 
 
 async def test_a_liar_is_named_and_the_other_phases_have_their_certificates(sizes: list[int]) -> None:
-    checks = SharedChecks()
+    checks = BatchVerifier()
     honest, spoilt = await asyncio.gather(certified(checks, 1), certified(checks, 2, liar=3))
     assert not isinstance(honest, BadSignatures)
     assert verify_any(honest, samples.TABLE, samples.BACKEND)
@@ -63,7 +63,7 @@ async def test_a_liar_is_named_and_the_other_phases_have_their_certificates(size
 
 
 async def test_a_session_that_closes_meanwhile_takes_nothing_from_others(sizes: list[int]) -> None:
-    checks = SharedChecks()
+    checks = BatchVerifier()
     closed, open_ = (asyncio.create_task(certified(checks, number)) for number in (1, 2))
     await asyncio.sleep(0)
     closed.cancel()
@@ -80,7 +80,7 @@ async def test_ticks_share_a_check_and_a_forged_one_fails_alone(monkeypatch: pyt
         return are_all_signed(ticks, *rest)
 
     monkeypatch.setattr(shared_pairings, "are_all_signed", counted)
-    checks = SharedChecks()
+    checks = BatchVerifier()
     one, two = samples.streamed_tick(1, 7), samples.streamed_tick(2, 7, signers=range(4))
     elsewhere = replace(samples.SCOPE, slot=samples.OBSERVATION_SLOT._replace(phase_index=1))
 

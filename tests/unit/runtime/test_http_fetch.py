@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from hourglass.monitoring.status_client import ask_readiness, ask_status
+from hourglass.monitoring.status_client import fetch_readiness, fetch_status
 from hourglass.runtime import http_fetch
 from hourglass.runtime.http_fetch import HttpStatusError, Request, fetch
 
@@ -27,7 +27,7 @@ class Hostile(BaseHTTPRequestHandler):
         asked.append(self.path)
         getattr(self, urlsplit(self.path).path.strip("/").split("/")[0])()
 
-    def elsewhere(self):
+    def delivered_cross_chain(self):
         self.send_response(302)
         self.send_header("Location", "/taken")
         self.end_headers()
@@ -91,7 +91,7 @@ def serving() -> Iterator[str]:
 
 def test_a_token_goes_nowhere_but_where_it_was_sent() -> None:
     with serving() as url:
-        assert ask_status(f"{url}/elsewhere", TOKEN) is None
+        assert fetch_status(f"{url}/elsewhere", TOKEN) is None
         with pytest.raises(HttpStatusError) as refused:
             fetch(Request(f"{url}/elsewhere"), 2, 2)
         assert refused.value.status == 302
@@ -99,7 +99,7 @@ def test_a_token_goes_nowhere_but_where_it_was_sent() -> None:
 
 
 def test_an_answer_without_end_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http_fetch, "MOST_BYTES", 1_000_000)
+    monkeypatch.setattr(http_fetch, "MAX_RESPONSE_BYTES", 1_000_000)
     with serving() as url, pytest.raises(OSError, match="larger than"):
         fetch(Request(f"{url}/endless"), 5, 60)
     with serving() as url, pytest.raises(TimeoutError, match="timed out"):
@@ -142,5 +142,5 @@ def test_half_an_answer_is_none() -> None:
 
 def test_no_answer_ends_a_command() -> None:
     with serving() as url:
-        assert ask_status(f"{url}/deep") is None
-        assert ask_readiness(f"{url}/unready") == {"bus": {"passes": False}}
+        assert fetch_status(f"{url}/deep") is None
+        assert fetch_readiness(f"{url}/unready") == {"bus": {"passes": False}}

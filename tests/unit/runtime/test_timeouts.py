@@ -2,12 +2,12 @@
 
 import asyncio
 
-from hourglass.runtime.timeouts import TimeLimits
+from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.testing.virtual_time import run_simulated
 
 
 def test_each_answer_that_does_not_come_is_given_up_at_its_own_time() -> None:
-    limits = TimeLimits()
+    limits = SharedTimeouts()
 
     async def given_up_after(seconds: float) -> float:
         loop = asyncio.get_running_loop()

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_headers, read_open, read_password, remember_environment
+from hourglass.secrets.files import read_headers, read_password, read_plaintext_secret, remember_environment
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.secrets.redaction import redact, redact_json, require_no_secret, truncate, without_secrets
 from hourglass.secrets.settings import secrets_in_command
@@ -184,7 +184,7 @@ def test_secret_files_and_variables_are_known_once_read(
 def test_a_file_that_is_read_again_replaces_its_secret(tmp_path: Path) -> None:
     for token in (KEY, OTHER_KEY):
         (tmp_path / "token").write_text(token)
-        read_open(tmp_path / "token")
+        read_plaintext_secret(tmp_path / "token")
     assert redact(f"{KEY} {OTHER_KEY}") == f"{KEY} …"
 
 

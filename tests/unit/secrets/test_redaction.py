@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.chain.decoding import in_words
+from hourglass.chain.decoding import format_contract_error
 from hourglass.secrets.redaction import without_secrets
 
 
@@ -63,4 +63,4 @@ def test_the_end_of_a_very_long_url_is_not_left_without_its_context():
 
 
 def test_a_contracts_revert_text_is_cut_short():
-    assert len(in_words("Error", ["a" * 1_000_000])) < 2_000
+    assert len(format_contract_error("Error", ["a" * 1_000_000])) < 2_000

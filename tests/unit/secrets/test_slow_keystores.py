@@ -46,8 +46,8 @@ def told(keys: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> Semaphore:
         return scrypt(*given)
 
     monkeypatch.setattr(encryption, "_scrypt", slowly)
-    monkeypatch.setattr(slow_keystores, "SOON_S", 0.0)
-    monkeypatch.setattr(slow_keystores, "_say", [*slow_keystores._say])
+    monkeypatch.setattr(slow_keystores, "WARN_AFTER_S", 0.0)
+    monkeypatch.setattr(slow_keystores, "_warning_handler", [*slow_keystores._warning_handler])
     return told
 
 

@@ -10,7 +10,7 @@ from eth_abi.abi import encode as reference
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi import MAX_BYTES, decode, decode_loosely, encode
+from hourglass.workflow.abi import MAX_DECODED_BYTES, decode, decode_loosely, encode
 from hourglass.workflow.identifiers import Address
 
 SINGLE: dict[str, st.SearchStrategy[Any]] = {
@@ -110,7 +110,7 @@ def test_every_part_counts_that_is_read_again() -> None:
 
 
 def test_an_honest_answer_may_have_any_size() -> None:
-    text = bytes(MAX_BYTES + 1)
+    text = bytes(MAX_DECODED_BYTES + 1)
     assert decode_loosely(["bytes"], encode(["bytes"], [text])) == (text,)
 
 

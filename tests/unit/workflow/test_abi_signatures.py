@@ -8,7 +8,7 @@ from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi_signatures import event, function, revert_in
+from hourglass.workflow.abi_signatures import describe_revert, event, function
 from hourglass.workflow.identifiers import Address
 
 HOLDER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
@@ -50,11 +50,11 @@ def test_values_are_encoded_as_others_do_and_come_back(written: list[tuple[str, 
     data = known.calldata(values)
     assert data == keccak(f"any({','.join(kinds)})".encode())[:4] + encode(kinds, values)
     assert known.arguments(data) == tuple(values)
-    assert known.answer(data[4:]) == (values[0] if len(values) == 1 else tuple(values))
+    assert known.decode_return_data(data[4:]) == (values[0] if len(values) == 1 else tuple(values))
 
 
 def test_an_address_equals_every_way_to_write_it() -> None:
-    found = function("owner()(address)").answer(bytes(12) + bytes.fromhex(HOLDER[2:]))
+    found = function("owner()(address)").decode_return_data(bytes(12) + bytes.fromhex(HOLDER[2:]))
     assert found == HOLDER
     assert found == HOLDER.lower()
     assert found != "0x" + "00" * 20
@@ -129,6 +129,6 @@ def test_other_signatures_without_marks_are_read_as_ever(marked: str, values: tu
 
 
 def test_a_refusal_is_told_in_the_contract_s_own_words() -> None:
-    assert revert_in(function("Error(string)").calldata(["paused"])) == "the call reverted: paused"
-    assert revert_in(b"\x01\x02") == "the call reverted with 0x0102"
-    assert revert_in(b"") == "the call reverted"
+    assert describe_revert(function("Error(string)").calldata(["paused"])) == "the call reverted: paused"
+    assert describe_revert(b"\x01\x02") == "the call reverted with 0x0102"
+    assert describe_revert(b"") == "the call reverted"

@@ -6,7 +6,7 @@ from eth_abi.abi import encode
 from hourglass import Context, Workflow
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.starting_event import AwaitedResult, StartingEvent, payload_of
+from hourglass.workflow.starting_event import AwaitedResult, StartingEvent, encode_event_payload
 
 MACHINE, CREATOR = Address(b"\x01" * 20), Address(b"\x02" * 20)
 
@@ -29,7 +29,7 @@ def started_by(creator: Address, name: str, phase: str, result: int) -> Context:
         ["uint32", "uint32", "bytes", "uint256", "uint256", "address"],
         [1, 0, encode(["int256"], [result]), 10, 10, "0x" + "07" * 20],
     )
-    payload = payload_of(StartingEvent(event.emitter, b"\x03" * 32, 0, event.topics, data))
+    payload = encode_event_payload(StartingEvent(event.emitter, b"\x03" * 32, 0, event.topics, data))
     results = {PhaseIndex(0): encode(["int256"], [1])}
     return Context(
         "desk",

@@ -5,7 +5,7 @@ import samples
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.aggregator_order import proposer, round_at, round_patience_s, submission_order
+from hourglass.workflow.aggregator_order import proposer, round_at, round_timeout_s, submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 
 addresses = st.lists(st.binary(min_size=20, max_size=20).map(Address), min_size=1, max_size=6, unique=True)
@@ -42,7 +42,7 @@ def test_without_aggregators_nobody_proposes() -> None:
 
 @given(st.integers(1, 7 * 24 * 3600), st.floats(-10, 10**6))
 def test_rounds_never_go_back_and_patience_is_bounded(timeout_s: int, elapsed_s: float) -> None:
-    assert 3 <= round_patience_s(timeout_s) <= 15
+    assert 3 <= round_timeout_s(timeout_s) <= 15
     assert round_at(elapsed_s, timeout_s) <= round_at(elapsed_s + 1, timeout_s)
     assert round_at(elapsed_s, timeout_s) >= 0
 

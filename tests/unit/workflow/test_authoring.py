@@ -33,7 +33,7 @@ from hourglass.testing.handlers import context_for
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, TriggerMode
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, decode_continuous, largest_value
+from hourglass.workflow.series import Series, decode_continuous, max_series_value_bytes
 from hourglass.workflow.trigger_conditions import DecidedByCode
 from hourglass.workflow.trigger_encoding import decode, encode
 
@@ -81,7 +81,7 @@ def test_the_standard_example_compiles_to_the_encodings_that_this_field_knows() 
         return 0
 
     definition = workflow.compile()
-    assert definition.is_plain
+    assert definition.has_default_options
     for phase, known in zip(definition.phases, SEED["phases"], strict=True):
         assert int(phase.phase_type) == known["phase_type"]
         assert phase.timeout_s == known["timeout"]
@@ -114,7 +114,7 @@ def test_options_become_the_contract_s() -> None:
 
     definition = workflow.compile()
     assert definition.execution_timeout_s == 3_600
-    assert not definition.is_plain
+    assert not definition.has_default_options
     assert definition.fallbacks == {1}
     assert [phase.options for phase in definition.phases] == [
         PhaseOptions(OTHER_AVS, 3, FailurePolicy.FALLBACK, PhaseIndex(1)),
@@ -418,7 +418,7 @@ def test_ticks_whose_every_list_would_be_too_long_are_refused(updates: int, fits
 
     if fits:
         workflow.compile()
-        assert len(watch.value_type.encode([1])) <= largest_value(updates)
+        assert len(watch.value_type.encode([1])) <= max_series_value_bytes(updates)
     else:
         assert "too few for a list" in refusal(workflow)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.critical_path import earliest_end_s, latest_spans, longest_s
+from hourglass.workflow.critical_path import max_duration_s, min_duration_s, worst_case_windows
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
@@ -54,13 +54,13 @@ def of(*phases: PhaseDefinition) -> WorkflowDefinition:
 
 
 def spans(definition: WorkflowDefinition) -> list[tuple[int, int]]:
-    return [(span.starts_s, span.ends_s) for span in latest_spans(definition)]
+    return [(span.starts_s, span.ends_s) for span in worst_case_windows(definition)]
 
 
 def test_a_phase_waits_for_the_slowest_of_those_that_it_depends_on() -> None:
     found = of(lasting(10), lasting(20), lasting(5, 0, 1), lasting(1, 0))
     assert spans(found) == [(0, 10), (0, 20), (20, 25), (10, 11)]
-    assert longest_s(found) == 25
+    assert max_duration_s(found) == 25
 
 
 def test_the_order_in_which_phases_are_written_does_not_matter() -> None:
@@ -84,11 +84,11 @@ def test_a_fallback_begins_at_the_end_of_the_phase_that_it_stands_in_for_and_dep
 
 def test_a_series_lasts_at_least_until_its_last_tick_is_due_and_everything_else_may_take_no_time() -> None:
     found = of(ticking(100, 10, 4), lasting(50, 0), ticking(60, 20, 0, 1))
-    assert earliest_end_s(found) == 30 + 0 + 40
+    assert min_duration_s(found) == 30 + 0 + 40
 
 
 def test_a_fallback_that_is_never_needed_takes_no_time_at_the_earliest() -> None:
-    assert earliest_end_s(of(lasting(10, fallback=1), lasting(10))) == 0
+    assert min_duration_s(of(lasting(10, fallback=1), lasting(10))) == 0
 
 
 @given(st.lists(st.integers(1, 1_000), min_size=1, max_size=6), st.integers(1, 16))
@@ -98,4 +98,4 @@ def test_a_row_of_phases_takes_the_sum_of_its_timeouts_times_their_attempts(
     row = [
         lasting(one, *([index - 1] if index else []), attempts=attempts) for index, one in enumerate(timeouts)
     ]
-    assert longest_s(of(*row)) == sum(timeouts) * attempts
+    assert max_duration_s(of(*row)) == sum(timeouts) * attempts

@@ -217,7 +217,7 @@ def test_each_kind_of_phase_compiles_to_what_its_type_needs() -> None:
     workflow.aggregation(**settings(name="aggregation", after=[now, series]))(whole)
     definition = workflow.compile()
     assert [phase.phase_type for phase in definition.phases] == list(PhaseType)
-    assert definition.is_plain
+    assert definition.has_default_options
     _, _, continuous, conditional, aggregation = definition.phases
     assert decode_continuous(continuous.metadata) == ContinuousPlan(20, 3, "stake_weighted_median")
     assert decode(conditional.trigger_condition, ()) == price_above(5)
@@ -255,8 +255,8 @@ def test_what_is_said_of_failures_and_triggers_compiles_to_options() -> None:
 )
 def test_any_option_makes_another_definition(changed: WorkflowDefinition) -> None:
     plain = WorkflowDefinition("w", (samples.phase(),))
-    assert plain.is_plain
-    assert not changed.is_plain
+    assert plain.has_default_options
+    assert not changed.has_default_options
     assert definition_hash(changed) != definition_hash(plain)
 
 

@@ -17,8 +17,8 @@ from hourglass.workflow.definition import (
     TriggerMode,
     WorkflowDefinition,
 )
-from hourglass.workflow.drawing.diagram import drawing_of, duration, mermaid, share
-from hourglass.workflow.drawing.layout import Box, Layout, lay_out, layers_of
+from hourglass.workflow.drawing.diagram import build_drawing, format_duration, format_threshold, mermaid
+from hourglass.workflow.drawing.layout import Box, Layout, assign_layers, lay_out
 from hourglass.workflow.drawing.svg import MAX_CELLS, svg
 from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
@@ -124,12 +124,12 @@ def _needed(phases: Sequence[PhaseDefinition], index: int) -> list[bool]:
 
 
 def test_a_phase_whose_long_results_are_stored_by_hash_is_marked() -> None:
-    (node,) = drawing_of(WorkflowDefinition("w", (phase("a", hash_only=True),))).nodes
+    (node,) = build_drawing(WorkflowDefinition("w", (phase("a", hash_only=True),))).nodes
     assert node.lines[-1] == "long results stored by hash"
 
 
 def test_a_phase_s_type_set_threshold_timeout_ticks_attempts_and_condition_are_said() -> None:
-    said = {node.name: node.lines for node in drawing_of(watching()).nodes}
+    said = {node.name: node.lines for node in build_drawing(watching()).nodes}
     assert said == {
         "prices": ("CONTINUOUS, set 1", "any stake, 1 h", "12 ticks, each 5 min"),
         "agree": ("COORDINATION, set 1", "66.67 % of stake, 1 min", "up to 3 attempts"),
@@ -146,7 +146,7 @@ def test_a_phase_s_type_set_threshold_timeout_ticks_attempts_and_condition_are_s
 
 
 def test_there_is_a_way_from_every_dependency_and_a_dashed_one_to_every_fallback() -> None:
-    edges = {(edge.source, edge.target, edge.is_fallback) for edge in drawing_of(watching()).edges}
+    edges = {(edge.source, edge.target, edge.is_fallback) for edge in build_drawing(watching()).edges}
     assert edges == {(0, 1, False), (1, 2, True), (1, 3, False), (0, 4, False), (3, 4, False)}
 
 
@@ -162,7 +162,7 @@ def test_there_is_a_way_from_every_dependency_and_a_dashed_one_to_every_fallback
     ],
 )
 def test_a_duration_is_exact(seconds: int, said: str) -> None:
-    assert duration(seconds) == said
+    assert format_duration(seconds) == said
 
 
 @pytest.mark.parametrize(
@@ -170,7 +170,7 @@ def test_a_duration_is_exact(seconds: int, said: str) -> None:
     [(0, "any stake"), (1, "0.01 % of stake"), (6_650, "66.5 % of stake"), (10_000, "100 % of stake")],
 )
 def test_a_share_of_stake_has_no_more_decimals_than_it_needs(points: int, said: str) -> None:
-    assert share(points) == said
+    assert format_threshold(points) == said
 
 
 # ── Mermaid ───────────────────────────────────────────────────────────────────────────────────────────
@@ -212,7 +212,7 @@ def test_whatever_a_name_holds_the_notation_stays_the_notation_and_the_name_is_r
         one.name for one in definition.phases
     ]
     edges = [line for line in lines if EDGE.fullmatch(line)]
-    assert len(edges) == len(drawing_of(definition).edges)
+    assert len(edges) == len(build_drawing(definition).edges)
     assert len(lines) == len(nodes) + len(edges), "and nothing else"
 
 
@@ -251,7 +251,7 @@ def drawn(text: str) -> Drawn:
 
 def test_the_svg_shows_every_phase_with_all_that_is_said_and_every_way() -> None:
     found = drawn(svg(watching()))
-    nodes = drawing_of(watching()).nodes
+    nodes = build_drawing(watching()).nodes
     assert {index: " ".join(lines) for index, lines in found.texts.items()} == {
         index: " ".join((node.name, *node.lines)) for index, node in enumerate(nodes)
     }
@@ -317,22 +317,22 @@ def test_a_long_condition_is_cut_in_the_picture_and_whole_in_its_tooltip() -> No
 
 
 def laid_out(definition: WorkflowDefinition) -> Layout:
-    drawing = drawing_of(definition)
+    drawing = build_drawing(definition)
     return lay_out(drawing, [(100.0 + 10 * index, 50.0 + 7 * index) for index in range(len(drawing.nodes))])
 
 
 @given(definitions())
 def test_a_phase_stands_below_everything_that_it_waits_for(definition: WorkflowDefinition) -> None:
     boxes = laid_out(definition).boxes
-    for edge in drawing_of(definition).edges:
+    for edge in build_drawing(definition).edges:
         above, below = boxes[edge.source], boxes[edge.target]
         assert above.y + above.height < below.y
 
 
 @given(definitions())
 def test_a_phase_stands_no_deeper_than_its_longest_path_needs(definition: WorkflowDefinition) -> None:
-    drawing = drawing_of(definition)
-    layers = layers_of(drawing)
+    drawing = build_drawing(definition)
+    layers = assign_layers(drawing)
     for index, layer in enumerate(layers):
         above = [layers[edge.source] for edge in drawing.edges if edge.target == index]
         assert layer == (1 + max(above) if above else 0)

@@ -12,10 +12,10 @@ from pydantic import ValidationError
 from aggregator.config import PaceConfig
 from hourglass import moved_by
 from hourglass.cli.app import app
-from hourglass.cli.common.arguments import span_of
+from hourglass.cli.common.arguments import parse_duration_option
 from hourglass.cli.common.duration_options import parse_seconds
 from hourglass.cli.config.models import SettingsKind
-from hourglass.cli.config.schema import schema_of
+from hourglass.cli.config.schema import build_schema
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import AlertsConfig
@@ -25,7 +25,7 @@ from hourglass.workflow.schedules import schedule
 READERS: dict[str, Any] = {
     "decorator": lambda text: moved_by("1%", or_older_than=text).heartbeat_s,
     "schedule": lambda text: schedule(text).interval_s,
-    "text flag": lambda text: span_of(text, "--heartbeat"),
+    "text flag": lambda text: parse_duration_option(text, "--heartbeat"),
     "number flag": parse_seconds,
     "setting": lambda text: PaceConfig(turn_s=text).turn_s,
 }
@@ -67,7 +67,7 @@ def test_maps_of_durations_are_parsed() -> None:
 
 @pytest.mark.parametrize("kind", [SettingsKind.agent, SettingsKind.aggregator])
 def test_schemas_allow_durations(kind: SettingsKind) -> None:
-    setting = schema_of(kind)["properties"]["stop_grace_s"]
+    setting = build_schema(kind)["properties"]["stop_grace_s"]
     assert setting["type"] == ["number", "string"]
     assert [bool(re.search(setting["pattern"], text)) for text in ("1m30s", "soon")] == [True, False]
 

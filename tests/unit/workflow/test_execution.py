@@ -33,7 +33,7 @@ from hourglass.workflow.execution import (
     IllegalTransitionError,
     PhaseStatus,
     apply,
-    startable,
+    startable_phases,
     status_at,
 )
 from hourglass.workflow.history import History
@@ -147,11 +147,11 @@ def test_dependents_become_startable_when_all_they_depend_on_has_completed() -> 
         ),
     )
     execution = folded(began()).executions[samples.EXECUTION]
-    assert startable(execution, definition) == (0, 1)
+    assert startable_phases(execution, definition) == (0, 1)
     execution = folded(began(), opened(0), opened(1), completed(0)).executions[samples.EXECUTION]
-    assert startable(execution, definition) == ()
+    assert startable_phases(execution, definition) == ()
     execution = apply(execution, completed(1))
-    assert startable(execution, definition) == (2,)
+    assert startable_phases(execution, definition) == (2,)
 
 
 def test_timed_out_is_computed_from_the_chain_s_clock() -> None:
@@ -242,10 +242,10 @@ def test_a_fallback_starts_in_another_phase_s_place_and_never_by_itself() -> Non
         ),
     )
     assert definition.fallbacks == {B}
-    assert startable(execution_of(), definition) == (A,)
+    assert startable_phases(execution_of(), definition) == (A,)
     falls = (opened(0), timed_out(0), fell_back(0, 1), opened(1))
-    assert startable(execution_of(*falls), definition) == ()
-    assert startable(execution_of(*falls, completed(1)), definition) == (C,)
+    assert startable_phases(execution_of(*falls), definition) == ()
+    assert startable_phases(execution_of(*falls, completed(1)), definition) == (C,)
 
 
 def test_of_an_execution_that_has_ended_nothing_is_open_or_startable() -> None:
@@ -257,7 +257,7 @@ def test_of_an_execution_that_has_ended_nothing_is_open_or_startable() -> None:
     ):
         execution = execution_of(opened(0), end)
         assert (execution.status, execution.open_phases) == (status, ())
-        assert startable(execution, definition) == ()
+        assert startable_phases(execution, definition) == ()
         with pytest.raises(IllegalTransitionError):
             apply(execution, end)
 
@@ -331,7 +331,7 @@ def test_rewinding_equals_never_having_seen(sizes: list[int], data: st.DataObjec
 
 
 def test_of_many_executions_that_are_over_the_latest_are_remembered_and_all_that_run() -> None:
-    history, ids = History(most_ended=3), [ExecutionId(bytes([number]) * 32) for number in range(9)]
+    history, ids = History(max_ended=3), [ExecutionId(bytes([number]) * 32) for number in range(9)]
     for number, execution in enumerate(ids):
         at = BlockNumber(number * 50)
         history.add(at, began(execution))
@@ -347,7 +347,7 @@ def test_of_many_executions_that_are_over_the_latest_are_remembered_and_all_that
 
 
 def test_of_executions_with_much_data_fewer_are_remembered() -> None:
-    history, random = History(most_bytes=4_000), Random(0)
+    history, random = History(max_packed_bytes=4_000), Random(0)
     for number in range(9):
         execution = ExecutionId(bytes([number]) * 32)
         at = BlockNumber(number * 300)

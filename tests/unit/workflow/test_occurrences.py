@@ -8,8 +8,8 @@ from itertools import islice
 import pytest
 from cronsim import CronSim
 
-from hourglass.workflow.occurrences import NextOccurrence, due, following
-from hourglass.workflow.schedules import ALL_RUNS, Cron, Schedule, schedule
+from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence, next_occurrence_after
+from hourglass.workflow.schedules import UNLIMITED_RUNS, Cron, Schedule, schedule
 
 HOUR = 3_600
 START = 1_700_000_000
@@ -32,15 +32,17 @@ def test_cron_expressions_come_round_as_cron_has_it() -> None:
             int(when.timestamp()) for when in islice(CronSim(expression, datetime.fromtimestamp(at, UTC)), 9)
         ]
         for moment in expected:
-            assert following(one, at) == moment, expression
-            assert due(one, moment, moment + 59) == NextOccurrence(moment), expression
+            assert next_occurrence_after(one, at) == moment, expression
+            assert find_due_occurrence(one, moment, moment + 59) == NextOccurrence(moment), expression
             at = moment
-        assert due(one, expected[0], expected[-1]) == NextOccurrence(expected[-1]), "of many the latest"
+        assert find_due_occurrence(one, expected[0], expected[-1]) == NextOccurrence(expected[-1]), (
+            "of many the latest"
+        )
 
 
 def test_a_day_that_does_not_exist_never_comes() -> None:
     thirtieth_of_february = Cron(1, 1, 1 << 30, 1 << 2, 127, False)
-    assert following(Schedule("", 0, thirtieth_of_february), START) is None
+    assert next_occurrence_after(Schedule("", 0, thirtieth_of_february), START) is None
 
 
 HOURLY = replace(schedule("1h"), first_at=START + HOUR)
@@ -62,6 +64,6 @@ HOURLY = replace(schedule("1h"), first_at=START + HOUR)
 def test_what_was_late_is_made_up_for_as_far_as_the_terms_say(
     terms: Schedule, since: int, now: float, expected: NextOccurrence
 ) -> None:
-    assert terms.runs in (0, ALL_RUNS)
-    assert due(terms, START + since * HOUR, START + int(now * HOUR)) == expected
-    assert due(terms, None, START + int(now * HOUR)) == NextOccurrence(None)
+    assert terms.runs in (0, UNLIMITED_RUNS)
+    assert find_due_occurrence(terms, START + since * HOUR, START + int(now * HOUR)) == expected
+    assert find_due_occurrence(terms, None, START + int(now * HOUR)) == NextOccurrence(None)

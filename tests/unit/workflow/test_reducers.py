@@ -29,7 +29,7 @@ from hourglass.workflow.reducers import (
     trimmed_mean,
     union,
 )
-from hourglass.workflow.value_codecs import encoded
+from hourglass.workflow.value_codecs import encode_by_runtime_type
 from hourglass.workflow.votes import vote_counts, weighted_vote, weighted_vote_with
 
 INTEGERS = st.integers(-(2**255), 2**255 - 1) | st.integers(-3, 3)
@@ -84,7 +84,7 @@ def seen(*pairs: tuple[Any, int]) -> list[Weighed[Any]]:
 def outcome(rule: Reducer[Any], observations: Sequence[Weighed[Any]]) -> bytes | str:
     """The agreed bytes, or why there are none."""
     try:
-        return encoded(rule.reduce(observations))
+        return encode_by_runtime_type(rule.reduce(observations))
     except ValueError as error:
         return str(error)
 

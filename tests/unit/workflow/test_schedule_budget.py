@@ -2,7 +2,13 @@
 
 import pytest
 
-from hourglass.workflow.schedules import DAY_S, Spent, due_per_day, lasts_until, schedule
+from hourglass.workflow.schedules import (
+    DAY_S,
+    RecentSpending,
+    estimate_depletion_time,
+    occurrences_per_day,
+    schedule,
+)
 
 NOON = 20_000 * DAY_S + DAY_S // 2
 LIMIT = 10**18
@@ -21,20 +27,22 @@ LIMIT = 10**18
     ],
 )
 def test_a_rhythm_is_so_many_a_day(when: str, a_day: float) -> None:
-    assert due_per_day(schedule(when)) == pytest.approx(a_day, rel=0.01)
+    assert occurrences_per_day(schedule(when)) == pytest.approx(a_day, rel=0.01)
 
 
 def test_what_was_spent_of_late_tells_how_long_the_rest_lasts() -> None:
     # 300 in one and a half days: 200 a day.
-    spent = Spent(20_000, 100, 19_999, 200)
-    assert lasts_until(1_000, spent, LIMIT, NOON, 0) == NOON + 5 * DAY_S
+    spent = RecentSpending(20_000, 100, 19_999, 200)
+    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0) == NOON + 5 * DAY_S
 
 
 def test_a_new_schedule_is_judged_by_its_rhythm() -> None:
-    assert lasts_until(1_000, Spent(), LIMIT, NOON, 500) == NOON + 2 * DAY_S
-    assert lasts_until(1_000, Spent(), LIMIT, NOON, 0) is None, "events have none"
-    assert lasts_until(10**18, Spent(), LIMIT, NOON, 1) is None, "not within any year that matters"
+    assert estimate_depletion_time(1_000, RecentSpending(), LIMIT, NOON, 500) == NOON + 2 * DAY_S
+    assert estimate_depletion_time(1_000, RecentSpending(), LIMIT, NOON, 0) is None, "events have none"
+    assert estimate_depletion_time(10**18, RecentSpending(), LIMIT, NOON, 1) is None, (
+        "not within any year that matters"
+    )
 
 
 def test_it_spends_no_more_than_a_day_s_limit() -> None:
-    assert lasts_until(1_000, Spent(), 100, NOON, 500) == NOON + 10 * DAY_S
+    assert estimate_depletion_time(1_000, RecentSpending(), 100, NOON, 500) == NOON + 10 * DAY_S

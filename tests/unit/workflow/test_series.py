@@ -26,7 +26,7 @@ from hourglass.workflow.series import (
     decode_series,
     encode_continuous,
     encode_series,
-    series_of,
+    series_codec,
     tick_schedule_of,
 )
 from hourglass.workflow.value_codecs import BOOL, BYTES, INT, INTS, TEXT, ValueType
@@ -196,29 +196,29 @@ def test_a_series_of_any_values_is_the_raw_series_of_their_bytes(
 ) -> None:
     seen = draws.draw(series(values))
     data = encode_series(Series(seen.ticks, {tick: kind.encode(value) for tick, value in seen}, seen.stopped))
-    assert series_of(kind).encode(seen) == data
-    assert series_of(kind).decode(data) == seen
+    assert series_codec(kind).encode(seen) == data
+    assert series_codec(kind).decode(data) == seen
 
 
 def test_a_series_with_a_value_of_another_type_is_refused_both_ways() -> None:
     with pytest.raises(ValueError, match="one 32-byte word"):
-        series_of(INT).decode(encode_series(Series(1, {Tick(1): b"text"})))
+        series_codec(INT).decode(encode_series(Series(1, {Tick(1): b"text"})))
     for wrong in (Series(1, {Tick(1): "text"}), {1: 2}, [1]):
         with pytest.raises(HandlerError) as caught:
-            series_of(INT).encode(wrong)
+            series_codec(INT).encode(wrong)
         assert caught.value.reason is Reason.HANDLER_WRONG_TYPE
 
 
 def test_series_of_the_same_values_are_of_one_type_and_others_are_not() -> None:
-    assert series_of(INT) == series_of(INT)
-    assert len({series_of(kind) for kind in (INT, BOOL, TEXT, BYTES, INTS)}) == 5
+    assert series_codec(INT) == series_codec(INT)
+    assert len({series_codec(kind) for kind in (INT, BOOL, TEXT, BYTES, INTS)}) == 5
 
 
 def test_the_longest_series_of_integers_fits_a_result() -> None:
     longest = Series(MAX_TICKS, {Tick(tick): -tick for tick in range(1, MAX_TICKS + 1)}, True)
-    data = series_of(INT).encode(longest)
+    data = series_codec(INT).encode(longest)
     assert len(data) <= MAX_RESULT_BYTES
-    assert series_of(INT).decode(data) == longest
+    assert series_codec(INT).decode(data) == longest
 
 
 # ── One tick ──────────────────────────────────────────────────────────────────────────────────────────
@@ -245,14 +245,14 @@ def test_an_hour_of_twelve_updates() -> None:
     assert schedule.ticks == 12
     assert [schedule.due(tick) for tick in (1, 2, 12)] == [1_000, 1_300, 4_300]
     assert [schedule.closes(tick) for tick in (1, 11, 12)] == [1_300, 4_300, 4_450]
-    assert schedule.over_at == 4_450
+    assert schedule.last_window_end == 4_450
     assert [schedule.tick_at(now) for now in (999, 1_000, 1_299, 1_300, 4_299, 4_300, 10**9)] == [
         *(0, 1, 1, 2, 11, 12, 12)
     ]
 
 
 def test_the_last_tick_takes_no_longer_than_the_others() -> None:
-    assert TickSchedule(0, 10, 3, 1_000).over_at == 30
+    assert TickSchedule(0, 10, 3, 1_000).last_window_end == 30
 
 
 @pytest.mark.parametrize(
@@ -284,22 +284,22 @@ def test_windows_follow_each_other_and_end_before_the_deadline(schedule: TickSch
         assert schedule.closes(tick) == schedule.due(tick + 1) > schedule.due(tick)
     if schedule.ticks:
         last = schedule.due(schedule.ticks)
-        assert schedule.over_at == schedule.closes(schedule.ticks)
-        assert last <= schedule.over_at < schedule.deadline
-        assert schedule.over_at - last <= schedule.interval_s
+        assert schedule.last_window_end == schedule.closes(schedule.ticks)
+        assert last <= schedule.last_window_end < schedule.deadline
+        assert schedule.last_window_end - last <= schedule.interval_s
         if schedule.deadline - last >= 2:
-            assert schedule.over_at > last
+            assert schedule.last_window_end > last
             # Half of what remains, or more, is left to certify the series.
-            assert schedule.deadline - schedule.over_at >= schedule.over_at - last
+            assert schedule.deadline - schedule.last_window_end >= schedule.last_window_end - last
 
 
 @given(SCHEDULES, st.data())
 def test_every_moment_until_the_end_belongs_to_exactly_one_tick(
     schedule: TickSchedule, data: st.DataObject
 ) -> None:
-    if schedule.over_at == schedule.started_at:
+    if schedule.last_window_end == schedule.started_at:
         return
-    now = data.draw(st.integers(schedule.started_at, schedule.over_at - 1))
+    now = data.draw(st.integers(schedule.started_at, schedule.last_window_end - 1))
     windows = [
         tick for tick in range(1, schedule.ticks + 1) if schedule.due(tick) <= now < schedule.closes(tick)
     ]
@@ -311,7 +311,7 @@ def test_no_tick_is_due_before_the_start_and_the_last_stays_the_last(
     schedule: TickSchedule, away: int
 ) -> None:
     assert schedule.tick_at(schedule.started_at - away) == 0
-    assert schedule.tick_at(schedule.over_at + away + schedule.interval_s) == schedule.ticks
+    assert schedule.tick_at(schedule.last_window_end + away + schedule.interval_s) == schedule.ticks
 
 
 def test_each_change_is_told_in_turn_until_the_last_tick_is_over() -> None:
@@ -324,13 +324,13 @@ def test_each_change_is_told_in_turn_until_the_last_tick_is_over() -> None:
 
 def test_without_a_tick_the_series_is_over_at_once() -> None:
     schedule = TickSchedule(100, 10, 0, 100)
-    assert (schedule.ticks, schedule.tick_at(100), schedule.over_at) == (0, 0, 100)
+    assert (schedule.ticks, schedule.tick_at(100), schedule.last_window_end) == (0, 0, 100)
 
 
 def test_a_deadline_cut_short_leaves_out_the_ticks_that_are_due_from_then_on() -> None:
     schedule = TickSchedule(0, 10, 3, 15)
     assert schedule.ticks == 2
-    assert schedule.over_at == 12 < schedule.deadline
+    assert schedule.last_window_end == 12 < schedule.deadline
     assert TickSchedule(0, 10, 3, 0).ticks == 0
 
 

@@ -10,8 +10,8 @@ from hourglass.workflow.series import (
     TickSchedule,
     TickValue,
     encode_series,
-    ended_at,
-    largest_value,
+    final_tick,
+    max_series_value_bytes,
     series_of_ticks,
 )
 
@@ -28,17 +28,17 @@ def at(after_s: int) -> ChainTime:
 
 
 def test_it_ends_as_soon_as_its_last_tick_is_certified() -> None:
-    assert ended_at(SCHEDULE, certified(1, 2, 3, 4, 5), at(50)) is None
-    assert ended_at(SCHEDULE, certified(6), at(50)) == 6
+    assert final_tick(SCHEDULE, certified(1, 2, 3, 4, 5), at(50)) is None
+    assert final_tick(SCHEDULE, certified(6), at(50)) == 6
 
 
 def test_it_ends_without_its_last_tick_when_that_counts_as_missed() -> None:
-    assert ended_at(SCHEDULE, certified(1), at(59)) is None
-    assert ended_at(SCHEDULE, certified(1), at(60)) == 6
+    assert final_tick(SCHEDULE, certified(1), at(59)) is None
+    assert final_tick(SCHEDULE, certified(1), at(60)) == 6
 
 
 def test_it_ends_with_the_first_tick_at_which_operators_wished_to_stop() -> None:
-    assert ended_at(SCHEDULE, certified(1, 2, 3, 4, stops=(2, 4)), at(31)) == 2
+    assert final_tick(SCHEDULE, certified(1, 2, 3, 4, stops=(2, 4)), at(31)) == 2
 
 
 @given(st.sets(st.integers(1, UPDATES)), st.sets(st.integers(1, UPDATES)), st.integers(0, TIMEOUT_S))
@@ -46,8 +46,8 @@ def test_once_over_it_stays_over_and_never_ends_earlier_than_it_did(
     ticks: set[int], stops: set[int], after_s: int
 ) -> None:
     values = certified(*ticks, stops=tuple(stops & ticks))
-    ends = ended_at(SCHEDULE, values, at(after_s))
-    later = ended_at(SCHEDULE, values, at(after_s + 1))
+    ends = final_tick(SCHEDULE, values, at(after_s))
+    later = final_tick(SCHEDULE, values, at(after_s + 1))
     assert ends is None or ends == later
     if ends is not None:
         series = series_of_ticks(values, ends)
@@ -62,5 +62,5 @@ def test_values_of_the_largest_size_just_fit_into_a_result(ticks: int) -> None:
         values = {Tick(tick): TickValue(False, bytes(length)) for tick in range(1, ticks + 1)}
         return len(encode_series(series_of_ticks(values, Tick(ticks))))
 
-    assert size(largest_value(ticks)) <= MAX_RESULT_BYTES < size(largest_value(ticks) + 1)
-    assert largest_value(ticks) >= 32
+    assert size(max_series_value_bytes(ticks)) <= MAX_RESULT_BYTES < size(max_series_value_bytes(ticks) + 1)
+    assert max_series_value_bytes(ticks) >= 32

@@ -5,7 +5,7 @@ import pytest
 from hourglass import Workflow
 from hourglass.chain.codec import load_contract
 from hourglass.errors import DefinitionError
-from hourglass.extensions.schedules.contracts.calls import creation_for_events
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import Limits
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.trigger_conditions import ChainEvent
@@ -18,8 +18,8 @@ SCHEDULES, ALICE = Address(b"\x5c" * 20), Address(b"\xa1" * 20)
 
 def called(event: ChainEvent) -> tuple[str, tuple[object, ...]]:
     """The function of `Schedules` that creates the schedule, and its arguments."""
-    made = creation_for_events(SCHEDULES, ALICE, "desk", event, Limits(1, 1), 0)
-    return load_contract("Schedules").called(made.data)
+    made = build_create_for_events_call(SCHEDULES, ALICE, "desk", event, Limits(1, 1), 0)
+    return load_contract("Schedules").decode_call(made.data)
 
 
 @pytest.mark.parametrize(

@@ -11,10 +11,10 @@ from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import (
     MAX_DATA_BYTES,
     StartingEvent,
-    event_in,
-    payload_of,
-    shortened,
-    whole_payload,
+    decode_event_payload,
+    encode_event_payload,
+    encode_full_event_payload,
+    hash_if_oversized,
 )
 
 TOKEN, ALICE, BOB = Address(b"\x01" * 20), "0x" + "0a" * 20, "0x" + "0b" * 20
@@ -27,24 +27,24 @@ def transfer() -> StartingEvent:
 
 
 def test_a_payload_gives_back_its_event_and_any_other_gives_none() -> None:
-    payload = payload_of(transfer())
-    assert event_in(payload) == transfer()
-    assert event_in(payload[:-1]) is None
-    assert event_in(b"ETH/USD") is None
+    payload = encode_event_payload(transfer())
+    assert decode_event_payload(payload) == transfer()
+    assert decode_event_payload(payload[:-1]) is None
+    assert decode_event_payload(b"ETH/USD") is None
 
 
 def test_a_payload_names_a_long_event_by_the_hash_of_its_data() -> None:
     longest = replace(transfer(), data=bytes(MAX_PAYLOAD_BYTES - 352))
-    assert len(payload_of(longest)) == MAX_PAYLOAD_BYTES
-    assert event_in(payload_of(longest)) == longest
+    assert len(encode_event_payload(longest)) == MAX_PAYLOAD_BYTES
+    assert decode_event_payload(encode_event_payload(longest)) == longest
 
     long = replace(transfer(), data=bytes(MAX_DATA_BYTES))
-    told = event_in(payload_of(long))
-    assert told == shortened(long) == shortened(shortened(long))
+    told = decode_event_payload(encode_event_payload(long))
+    assert told == hash_if_oversized(long) == hash_if_oversized(hash_if_oversized(long))
     assert told is not None
     assert (told.is_by_hash, long.is_by_hash) == (True, False)
     assert told.data == encode(["address", "bytes32"], [str(TOKEN), keccak(long.data)])
-    assert event_in(whole_payload(long)) == long, "for handlers"
+    assert decode_event_payload(encode_full_event_payload(long)) == long, "for handlers"
 
 
 def test_arguments_are_decoded_by_the_signature() -> None:

@@ -19,9 +19,9 @@ from hourglass.workflow.series import (
     tick_schedule_of,
 )
 from hourglass.workflow.streams import (
-    END_S,
+    FINAL_MARGIN_S,
     HEADER_BYTES,
-    LARGEST_VALUE,
+    MAX_STREAM_VALUE_BYTES,
     StreamValue,
     decode_latest,
     encode_latest,
@@ -34,7 +34,7 @@ VALUES = st.builds(
     StreamValue,
     st.integers(0, 2**64 - 1).map(ChainTime),
     st.integers(0, 2**32 - 1),
-    st.binary(max_size=LARGEST_VALUE),
+    st.binary(max_size=MAX_STREAM_VALUE_BYTES),
 )
 
 
@@ -134,8 +134,8 @@ def test_times_may_be_written_as_text() -> None:
 def test_it_has_as_many_ticks_as_its_time_holds() -> None:
     (phase,) = ticker().compile().phases
     schedule = tick_schedule_of(phase.metadata, 1_000, 1_000 + DAY_S)
-    assert schedule.ticks == DAY_S - END_S
-    assert schedule.due(schedule.ticks) == 1_000 + DAY_S - END_S - 1
+    assert schedule.ticks == DAY_S - FINAL_MARGIN_S
+    assert schedule.due(schedule.ticks) == 1_000 + DAY_S - FINAL_MARGIN_S - 1
 
 
 def test_a_short_one_leaves_time_for_its_result_too() -> None:
@@ -221,7 +221,7 @@ def test_no_bytes_are_both_a_stream_s_value_and_another_tick_s(data: bytes) -> N
 
 
 @pytest.mark.parametrize(
-    "data", [b"", b"\2" * (HEADER_BYTES - 1), b"\2" + bytes(HEADER_BYTES + LARGEST_VALUE)]
+    "data", [b"", b"\2" * (HEADER_BYTES - 1), b"\2" + bytes(HEADER_BYTES + MAX_STREAM_VALUE_BYTES)]
 )
 def test_bytes_of_another_length_are_no_value(data: bytes) -> None:
     with pytest.raises(ValueError, match="stream's value"):

@@ -17,11 +17,11 @@ from hourglass.workflow.trigger_encoding import encode_log
 from hourglass.workflow.trigger_rules import (
     Facts,
     TriggerDataError,
+    build_trigger_data,
     chain_events,
-    decided,
+    evaluate_from_results,
     holds,
-    reads_data,
-    watched_data,
+    needs_offchain_data,
 )
 from hourglass.workflow.triggers import (
     all_of,
@@ -274,10 +274,10 @@ def test_what_was_found_goes_to_every_leaf_that_reads_it() -> None:
         always(),
     )
     approvals = signed(SIGNERS[0])
-    data = watched_data(condition, word(6), approvals, logs.get)
+    data = build_trigger_data(condition, word(6), approvals, logs.get)
     assert data == parts(word(6), word(6), parts(log, b""), parts(*approvals), b"", b"")
     assert judged(condition, data)
-    nothing = watched_data(condition, None, (), NO_LOGS.get)
+    nothing = build_trigger_data(condition, None, (), NO_LOGS.get)
     assert nothing == parts(b"", b"", parts(b"", b""), b"", b"", b"")
     assert not judged(condition, nothing)
 
@@ -287,7 +287,7 @@ def test_what_was_found_is_never_malformed(chance: Random) -> None:
     cases = TriggerCases(chance)
     condition, facts = cases.condition(), cases.facts()
     for value in (None, cases.word(5_000)):
-        data = watched_data(
+        data = build_trigger_data(
             condition, value, signed(*SIGNERS[:3]), lambda one: encode_log(one.emitter, one.topics, b"")
         )
         assert judged(condition, data, facts) in (True, False)
@@ -297,15 +297,15 @@ def test_surplus_and_disorder_spoil_no_approvals_if_it_is_known_whose_they_are()
     one, two = approved_by(*SIGNERS[:2]), approved_by(SIGNERS[3], SIGNERS[1], required=2)
     condition = all_of(one, two)
     gathered = [*signed(SIGNERS[3], SIGNERS[5], SIGNERS[1], SIGNERS[0], SIGNERS[1]), bytes(65)]
-    assert not judged(condition, watched_data(condition, None, gathered, NO_LOGS.get))
+    assert not judged(condition, build_trigger_data(condition, None, gathered, NO_LOGS.get))
 
     def signer_of(signature: bytes) -> Address | None:
         return recover_signer(FACTS.approval_digest, signature)
 
-    data = watched_data(condition, None, gathered, NO_LOGS.get, signer_of)
+    data = build_trigger_data(condition, None, gathered, NO_LOGS.get, signer_of)
     assert data == parts(parts(*signed(*SIGNERS[:2])), parts(*signed(SIGNERS[1], SIGNERS[3])))
     assert judged(condition, data)
-    assert watched_data(condition, None, signed(SIGNERS[6]), NO_LOGS.get, signer_of) == parts(b"", b"")
+    assert build_trigger_data(condition, None, signed(SIGNERS[6]), NO_LOGS.get, signer_of) == parts(b"", b"")
 
 
 def test_events_to_look_for_are_each_named_once() -> None:
@@ -317,8 +317,8 @@ def test_events_to_look_for_are_each_named_once() -> None:
 def test_only_values_and_approvals_have_to_be_brought() -> None:
     brought = (price_above(1), oracle_within(1, 1), data_hash(bytes(32)), approved_by(SIGNERS[0]))
     for condition in brought:
-        assert reads_data(condition)
-        assert reads_data(not_(all_of(always(), condition)))
+        assert needs_offchain_data(condition)
+        assert needs_offchain_data(not_(all_of(always(), condition)))
     found = (
         always(),
         at_time(1),
@@ -327,8 +327,8 @@ def test_only_values_and_approvals_have_to_be_brought() -> None:
         ChainEvent(EMITTER, TOPICS),
         result_equals(0, 1),
     )
-    assert not any(map(reads_data, found))
-    assert not reads_data(any_of(*found))
+    assert not any(map(needs_offchain_data, found))
+    assert not needs_offchain_data(any_of(*found))
 
 
 def test_results_decide_a_condition_where_nothing_else_can_change_it() -> None:
@@ -349,4 +349,4 @@ def test_results_decide_a_condition_where_nothing_else_can_change_it() -> None:
         (any_of(no, unsure), None),
         (any_of(unsure, yes), True),
     ):
-        assert decided(condition, results) is expected, condition
+        assert evaluate_from_results(condition, results) is expected, condition

@@ -21,7 +21,7 @@ from hourglass.workflow.value_codecs import (
     TEXT,
     TEXTS,
     ValueType,
-    encoded,
+    encode_by_runtime_type,
     value_type_of,
 )
 
@@ -53,7 +53,7 @@ def test_every_value_comes_back_as_it_was(
     found = kind.decode(kind.encode(value))
     assert found == value
     assert type(found) is type(value)
-    assert encoded(value) == kind.encode(value)
+    assert encode_by_runtime_type(value) == kind.encode(value)
 
 
 @given(st.data(), st.sampled_from(LISTS))
@@ -188,10 +188,10 @@ def test_floats_are_refused_with_the_reason(declared: object, shown: str) -> Non
 
 
 def test_an_empty_list_has_the_same_bytes_in_every_list_type() -> None:
-    assert encoded([]) == INTS.encode([]) == BYTES_LIST.encode([]) == TEXTS.encode([])
+    assert encode_by_runtime_type([]) == INTS.encode([]) == BYTES_LIST.encode([]) == TEXTS.encode([])
 
 
 @pytest.mark.parametrize("value", [None, 1.0, [1.0], [[1]], (1,), {1}])
 def test_what_is_no_value_has_no_bytes(value: object) -> None:
     with pytest.raises(ValueError, match="is not a supported type"):
-        encoded(value)
+        encode_by_runtime_type(value)

@@ -5,16 +5,16 @@ import sys
 
 from eth_hash.auto import keccak
 
-from hourglass.workflow.starting_event import COMPLETED, MARK
-from hourglass.workflow.trigger_conditions import DECIDED_BY_CODE, DELIVERED
+from hourglass.workflow.starting_event import EVENT_PAYLOAD_PREFIX, PHASE_COMPLETED_TOPIC
+from hourglass.workflow.trigger_conditions import DECIDED_BY_CODE, DELIVERED_TOPIC
 
 
 def test_each_is_the_hash_of_its_text() -> None:
-    assert keccak(b"Delivered(bytes32,uint32,address)") == DELIVERED
+    assert keccak(b"Delivered(bytes32,uint32,address)") == DELIVERED_TOPIC
     assert keccak(b"Hourglass: the workflow's code gives the condition") == DECIDED_BY_CODE
-    assert keccak(b"Hourglass event") == MARK
+    assert keccak(b"Hourglass event") == EVENT_PAYLOAD_PREFIX
     event = b"PhaseCompleted(bytes32,uint32,uint32,uint32,bytes,uint256,uint256,address)"
-    assert keccak(event) == COMPLETED
+    assert keccak(event) == PHASE_COMPLETED_TOPIC
 
 
 def test_authors_import_no_keccak() -> None:

@@ -12,17 +12,17 @@ from collections import Counter
 from pathlib import Path
 from types import FrameType
 
-FOLDER = "BENCH_STACKS"
+OUTPUT_DIR_VARIABLE = "BENCH_STACKS"
 """Name of the environment variable that sets the output directory."""
-EVERY_S = 0.01
+SAMPLE_INTERVAL_S = 0.01
 """Sampling interval, in CPU time summed over all threads."""
-IDLE = frozenset({"_worker", "select", "wait", "run", "_run_once", "_do_waitpid", "monitor"})
+IDLE_FUNCTIONS = frozenset({"_worker", "select", "wait", "run", "_run_once", "_do_waitpid", "monitor"})
 """Function names that mark a thread as idle when they are at the top of its stack."""
 
 _stacks: Counter[str] = Counter()
 
 
-def _stack_of(frame: FrameType | None) -> str:
+def _format_stack(frame: FrameType | None) -> str:
     """Format a stack as a semicolon-separated string, outermost frame first."""
     names = []
     while frame is not None:
@@ -32,30 +32,30 @@ def _stack_of(frame: FrameType | None) -> str:
 
 
 def _sample(_number: int, frame: FrameType | None) -> None:
-    if frame is not None and frame.f_code.co_name in IDLE:
+    if frame is not None and frame.f_code.co_name in IDLE_FUNCTIONS:
         others = (
             thread_frame
             for thread_frame in sys._current_frames().values()
-            if thread_frame.f_code.co_name not in (*IDLE, "_sample")
+            if thread_frame.f_code.co_name not in (*IDLE_FUNCTIONS, "_sample")
         )
         frame = next(others, frame)
-    _stacks[_stack_of(frame)] += 1
+    _stacks[_format_stack(frame)] += 1
 
 
 def _write(_number: int, _frame: FrameType | None) -> None:
     """Write the stack counts atomically. The benchmark requests this with SIGUSR2."""
-    file = Path(os.environ[FOLDER], f"{os.getpid()}.json")
+    file = Path(os.environ[OUTPUT_DIR_VARIABLE], f"{os.getpid()}.json")
     file.with_suffix(".part").write_text(json.dumps(_stacks), "utf-8")
     file.with_suffix(".part").replace(file)
 
 
-def _begin() -> None:
+def _start_sampling() -> None:
     if signal.getsignal(signal.SIGPROF) is _sample:
         return  # a node is forking to exec another program, which SIGPROF would kill
     signal.signal(signal.SIGUSR2, _write)
     signal.signal(signal.SIGPROF, _sample)
-    signal.setitimer(signal.ITIMER_PROF, EVERY_S, EVERY_S)
+    signal.setitimer(signal.ITIMER_PROF, SAMPLE_INTERVAL_S, SAMPLE_INTERVAL_S)
 
 
-if FOLDER in os.environ:
-    os.register_at_fork(after_in_child=_begin)
+if OUTPUT_DIR_VARIABLE in os.environ:
+    os.register_at_fork(after_in_child=_start_sampling)

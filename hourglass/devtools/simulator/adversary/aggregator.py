@@ -14,8 +14,14 @@ from random import Random
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
-from hourglass.devtools.simulator.adversary.chain_requests import Target, targets
-from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, observed_in, outgoing, wrong
+from hourglass.devtools.simulator.adversary.chain_requests import Target, find_targets
+from hourglass.devtools.simulator.adversary.coalition import (
+    Coalition,
+    Outgoing,
+    corrupt_result,
+    encode_outgoing,
+    observation_slot_for,
+)
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
@@ -23,22 +29,22 @@ from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.workflow.aggregator_order import proposer, round_at
 from hourglass.workflow.identifiers import Round
 from hourglass.workflow.series import TickSchedule
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import PHASES
 from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate
 from messages.wire import Message
 
-OPENING_MUTATIONS = 2
+INITIAL_MUTATIONS = 2
 """Number of mutated requests sent for a new slot, before any honest request."""
-REVISITS = 0.4
+REPEAT_ATTACK_PROBABILITY = 0.4
 """Probability per pass of attacking an open slot again. It is divided by the square of the attacks so far."""
-LATE_ATTACKS = 0.05
+LATE_ATTACK_PROBABILITY = 0.05
 """Probability per pass of attacking a previously attacked slot, which may have closed."""
-PASS_S = (0.2, 6.0)
+ATTACK_INTERVAL_RANGE_S = (0.2, 6.0)
 """The range of the time between two passes over all open slots."""
-FRONT_RUNS = 0.15
+FRONT_RUN_PROBABILITY = 0.15
 """Fraction of honest aggregators' messages that the attacker front-runs with a mutated copy."""
-UNCHANGED = 0.4
+UNMUTATED_PROBABILITY = 0.4
 """Fraction of the attacker's own messages that are sent without mutation."""
 
 
@@ -66,12 +72,14 @@ class ByzantineAggregator:
 
     # ── The production node's output ──────────────────────────────────────────────────────────────────
 
-    def says(self, subject: str, data: bytes) -> Outgoing:
+    def tamper_with_message(self, subject: str, data: bytes) -> Outgoing:
         """Return the messages to publish in place of the production node's message."""
         self.coalition.mutator.remember(data)
-        return [(subject, data)] if self.random.random() < UNCHANGED else self._mutated(subject, data)
+        return (
+            [(subject, data)] if self.random.random() < UNMUTATED_PROBABILITY else self._mutate(subject, data)
+        )
 
-    def submits(self, call: Call) -> Call:
+    def tamper_with_call(self, call: Call) -> Call:
         """Return the transaction to send in place of the node's call: unchanged, a no-op, or with falsified data."""
         if not isinstance(
             call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence
@@ -83,11 +91,11 @@ class ByzantineAggregator:
             case "WITHHOLD", _:
                 return CallContract(self.account.address, b"")
             case "FALSIFY", SubmitPhaseResult() | SubmitTaskResult():
-                return replace(call, result=wrong(call.result))
+                return replace(call, result=corrupt_result(call.result))
             case "FALSIFY", Batch((first, *others)):
-                return replace(call, calls=(replace(first, result=wrong(first.result)), *others))
+                return replace(call, calls=(replace(first, result=corrupt_result(first.result)), *others))
             case "FALSIFY", DeliverResult() | StartOccurrence():
-                return replace(call, data=wrong(call.data))
+                return replace(call, data=corrupt_result(call.data))
             case _:
                 return call
 
@@ -95,30 +103,30 @@ class ByzantineAggregator:
 
     def front_run(self, subject: str, data: bytes) -> None:
         """Occasionally publish a mutated copy of an honest aggregator's message before the original reaches the bus."""
-        if self.random.random() < FRONT_RUNS:
-            self._publish(self._mutated(subject, data))
+        if self.random.random() < FRONT_RUN_PROBABILITY:
+            self._publish(self._mutate(subject, data))
 
     async def attack_forever(self) -> None:
         """Attack between blocks, at irregular times."""
         while True:
-            await asyncio.sleep(self.random.uniform(*PASS_S))
+            await asyncio.sleep(self.random.uniform(*ATTACK_INTERVAL_RANGE_S))
             self.attack()
 
     def attack(self) -> None:
         """Send messages for all new slots and some older ones, and submit their certificates."""
-        for target in list(targets(self.coalition, self.account.address, self.clock())):
+        for target in list(find_targets(self.coalition, self.account.address, self.clock())):
             request = target.request
             key = request.slot, request.certified is None
             self._attacked[key], attacks = request, self._attacks[key]
-            if attacks and self.random.random() >= REVISITS / attacks**2:
+            if attacks and self.random.random() >= REPEAT_ATTACK_PROBABILITY / attacks**2:
                 continue
             self._attacks[key] += 1
-            self._send(request, 1 if attacks else OPENING_MUTATIONS)
+            self._send(request, 1 if attacks else INITIAL_MUTATIONS)
             for message in self._follow_ups(target):
                 self._send(message, 1)
             if not self.withholds:
                 self._submit(target)
-        if self._attacked and self.random.random() < LATE_ATTACKS:
+        if self._attacked and self.random.random() < LATE_ATTACK_PROBABILITY:
             self._revisit(self.random.choice(list(self._attacked.values())))
 
     def _revisit(self, request: PhaseRequest) -> None:
@@ -128,14 +136,14 @@ class ByzantineAggregator:
                 self._send(message, 1)
 
     def _send(self, message: Message, mutations: int) -> None:
-        ((subject, data),) = outgoing(message)
+        ((subject, data),) = encode_outgoing(message)
         self.coalition.mutator.remember(data)
         for _ in range(mutations):
-            self._publish(self._mutated(subject, data))
-        if self.random.random() < UNCHANGED:
+            self._publish(self._mutate(subject, data))
+        if self.random.random() < UNMUTATED_PROBABILITY:
             self._publish([(subject, data)])
 
-    def _mutated(self, subject: str, data: bytes) -> Outgoing:
+    def _mutate(self, subject: str, data: bytes) -> Outgoing:
         mutated, plays = self.coalition.mutated(subject, data)
         self.trace(", ".join(map(str, plays)))
         return mutated
@@ -158,7 +166,7 @@ class ByzantineAggregator:
         """Yield the latest tick's certificate and a series proposal, even if the series has not finished."""
         slot, coalition = target.request.slot, self.coalition
         terms = target.request.operator_set, target.request.inputs_hash
-        claims = coalition.certifiable(slot.execution_id, slot.phase_index, target.threshold)
+        claims = coalition.certifiable_claims(slot.execution_id, slot.phase_index, target.threshold)
         by_tick = {
             claim.slot.tick: claim
             for claim in claims
@@ -168,7 +176,7 @@ class ByzantineAggregator:
         if ticks:
             yield TickCertificate(slot, *terms, ticks[-1])
         kept = ticks[-1:] if schedule.keeps_latest else ticks
-        yield coalition.resigned(
+        yield coalition.resign(
             SeriesProposal(self._own_round(target), *terms, schedule.ticks, kept, self.account.address, b"")
         )
 
@@ -177,7 +185,7 @@ class ByzantineAggregator:
         aggregators, slot = self.coalition.ledger.newest.state.aggregators, target.request.slot
         first = round_at(self.clock() - target.opened_at, target.length_s)
         if target.request.certified is not None:
-            first = FIRST_ROUND_AHEAD
+            first = FIRST_SPECULATIVE_ROUND
         return next(
             slot.in_round(round)
             for round in map(Round, range(first, first + len(aggregators)))
@@ -188,7 +196,7 @@ class ByzantineAggregator:
     def _proposal(self, target: Target) -> Message | None:
         """Propose a random selection of honest observations together with the coalition's own."""
         request, coalition, own = target.request, self.coalition, self._own_round(target)
-        seen = coalition.observations[observed_in(own)]
+        seen = coalition.observations[observation_slot_for(own)]
         honest = [
             observed.observation for operator, observed in seen.items() if operator not in coalition.operators
         ]
@@ -199,12 +207,12 @@ class ByzantineAggregator:
         chosen += [SignedObservation(operator, extreme, b"") for operator in coalition.operators]
         terms = request.operator_set, request.inputs_hash
         proposal = Proposal(own, *terms, tuple(chosen), self.account.address, b"", request.certified)
-        return coalition.resigned(proposal)
+        return coalition.resign(proposal)
 
     def _submit(self, target: Target) -> None:
         """Submit any claim about this phase or task that has a quorum, in any round or tick."""
         slot = target.request.slot
-        claims = self.coalition.certifiable(slot.execution_id, slot.phase_index, target.threshold)
+        claims = self.coalition.certifiable_claims(slot.execution_id, slot.phase_index, target.threshold)
         if not claims:
             return
         claim = self.random.choice(claims)

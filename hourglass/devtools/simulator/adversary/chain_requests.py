@@ -31,15 +31,15 @@ class Target(NamedTuple):
     """The tick schedule, if the slot covers a whole CONTINUOUS attempt."""
 
 
-def targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Target]:
+def find_targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Target]:
     """Yield every open phase, its current and next tick, every speculative phase, and every open task."""
     ledger = coalition.ledger
     state = ledger.newest.state
     for execution in state.executions.values():
         for index in execution.open_phases:
-            yield from _open_phase(ledger, execution, index, sender, now)
+            yield from _open_phase_targets(ledger, execution, index, sender, now)
         if execution.open_phases:
-            yield from _foretold(coalition, execution, sender)
+            yield from _speculative_targets(coalition, execution, sender)
     for task_hash, task_state in state.tasks.items():
         if task_state.status_at(ledger.head.timestamp) is TaskStatus.CREATED:
             task, slot = task_state.created, task_slot(ledger.home.chain_id, MAILBOX, task_hash)
@@ -48,7 +48,7 @@ def targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Targe
             yield Target(request, task_state.threshold or BasisPoints(0), task_state.created_at, 0)
 
 
-def _open_phase(
+def _open_phase_targets(
     ledger: Ledger, execution: ExecutionState, index: PhaseIndex, sender: Address, now: float
 ) -> Iterator[Target]:
     state, phase = ledger.newest.state, execution.phase(index)
@@ -57,7 +57,10 @@ def _open_phase(
     slot = phase_slot(ledger.home.chain_id, ledger.home.state_machine, started)
     terms = started.operator_set, started.reference_timestamp, started.inputs_hash
     inputs = execution.payload, execution.results(definition.dependencies), phase.trigger_data
-    opened_at, threshold = state.openings[execution.execution_id, index].at, definition.consensus_threshold
+    opened_at, threshold = (
+        state.attempt_starts[execution.execution_id, index].at,
+        definition.consensus_threshold,
+    )
     schedule = None
     if PLANS[definition.phase_type].ticks:
         schedule = tick_schedule_of(definition.metadata, opened_at, started.deadline)
@@ -71,7 +74,9 @@ def _open_phase(
             yield Target(request, threshold, schedule.due(tick), schedule.interval_s)
 
 
-def _foretold(coalition: Coalition, execution: ExecutionState, sender: Address) -> Iterator[Target]:
+def _speculative_targets(
+    coalition: Coalition, execution: ExecutionState, sender: Address
+) -> Iterator[Target]:
     """Yield the pending phases whose dependencies are all completed or certifiable."""
     state, machine_settings = coalition.ledger.newest.state, coalition.ledger.home
     workflow, execution_id = state.workflows[execution.workflow_id], execution.execution_id
@@ -106,7 +111,9 @@ def _foretold(coalition: Coalition, execution: ExecutionState, sender: Address) 
             request = replace(request, certified=_certificates(coalition, certified_claims))
             yield Target(request, threshold, 0, definition.timeout_s)
         claims = [
-            claim for claim in coalition.certifiable(execution_id, index, threshold) if not claim.slot.tick
+            claim
+            for claim in coalition.certifiable_claims(execution_id, index, threshold)
+            if not claim.slot.tick
         ]
         if claims:
             certified_claims[index] = coalition.random.choice(claims)

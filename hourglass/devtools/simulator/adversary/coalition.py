@@ -20,11 +20,11 @@ from hourglass.certificate.digests import (
 )
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot, Slot, phase_slot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.ticks import CertifiedTick, bitmap
 from hourglass.chain.calls import Account
-from hourglass.devtools.simulator.adversary.moves import Mutator, Play
+from hourglass.devtools.simulator.adversary.moves import Mutation, Mutator
 from hourglass.errors import DecodeError
 from hourglass.testing.fakes.chain.ledger import ECDSA_DOMAIN_SEPARATOR, Ledger
 from hourglass.workflow.identifiers import (
@@ -37,7 +37,7 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     Round,
 )
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import subject_of
 from messages.types import (
     Attestation,
@@ -53,7 +53,7 @@ from messages.wire import Message, decode, encode
 Speculative = TypeVar("Speculative", PhaseRequest, Proposal)
 Outgoing = list[tuple[str, bytes]]
 """A list of (subject, encoded message) pairs to publish."""
-RESIGNS = 0.85
+RESIGN_PROBABILITY = 0.85
 """Fraction of mutated messages that are re-signed. The rest exercise the receivers' signature checks."""
 
 
@@ -90,7 +90,7 @@ class Coalition:
     )
     _own_signatures: dict[tuple[Address, Claim], bytes] = field(default_factory=dict)
 
-    def overhear(self, data: bytes) -> None:
+    def record_message(self, data: bytes) -> None:
         """Record a well-formed, validly signed message from any node for later use in attacks."""
         self.mutator.remember(data)
         match decode(data):
@@ -102,7 +102,7 @@ class Coalition:
             case _:
                 pass
 
-    def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Play]]:
+    def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Mutation]]:
         """Mutate a message and usually re-sign it. Return the messages to send (none if dropped) and the mutations."""
         changed, plays = self.mutator.mutate(data)
         if changed is None:
@@ -111,36 +111,38 @@ class Coalition:
             message = decode(changed)
         except DecodeError:
             return [(subject, changed)], plays
-        if self.random.random() < RESIGNS:
-            message = self.resigned(message, frozenset(name for play in plays for name in play.path))
-        return outgoing(message), plays
+        if self.random.random() < RESIGN_PROBABILITY:
+            message = self.resign(message, frozenset(name for play in plays for name in play.path))
+        return encode_outgoing(message), plays
 
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────
 
-    def resigned(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
+    def resign(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
         """Recompute the message's hashes, signatures and certificates, as far as the coalition's keys allow.
 
         `mutated` holds the field names on the paths of the mutations. A mutated hash or signature is not recomputed.
         """
         match message:
             case PhaseRequest():
-                return self._consistent(self._recertified(message, mutated), mutated)
+                return self._recompute_inputs(self._rebuild_certificates(message, mutated), mutated)
             case _ if mutated & {"signature", "signers"}:
                 return message
             case Attestation():
                 signature = self._sign(message.operator, Claim.of(message))
                 return message if signature is None else replace(message, signature=signature)
             case Observation():
-                return replace(message, observation=self._observed(message, message.observation))
+                return replace(message, observation=self._resign_observation(message, message.observation))
             case TickCertificate():
-                return replace(message, certified=self._tick(message, message.certified))
+                return replace(message, certified=self._rebuild_tick(message, message.certified))
             case Proposal():
-                observations = tuple(self._observed(message, signed) for signed in message.observations)
-                changed = replace(self._recertified(message, mutated), observations=observations)
-                return self._proposed(changed, mutated)
+                observations = tuple(
+                    self._resign_observation(message, signed) for signed in message.observations
+                )
+                changed = replace(self._rebuild_certificates(message, mutated), observations=observations)
+                return self._resign_proposal(changed, mutated)
             case SeriesProposal():
-                ticks = tuple(self._tick(message, tick) for tick in message.certified)
-                return self._proposed(replace(message, certified=ticks), mutated)
+                ticks = tuple(self._rebuild_tick(message, tick) for tick in message.certified)
+                return self._resign_proposal(replace(message, certified=ticks), mutated)
             case _:
                 return message
 
@@ -161,21 +163,23 @@ class Coalition:
             self._own_signatures[operator, claim] = signature
         return self._own_signatures[operator, claim]
 
-    def _observed(self, message: Observation | Proposal, signed: SignedObservation) -> SignedObservation:
+    def _resign_observation(
+        self, message: Observation | Proposal, signed: SignedObservation
+    ) -> SignedObservation:
         keys = self.operators.get(signed.operator)
         if keys is None:
             return signed
-        slot = observed_in(message.slot) if isinstance(message, Proposal) else message.slot
+        slot = observation_slot_for(message.slot) if isinstance(message, Proposal) else message.slot
         digest = observation_digest(slot, message.operator_set, message.inputs_hash, signed.value)
         return replace(signed, signature=keys.account.sign(digest))
 
-    def _proposed(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
+    def _resign_proposal(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
         if self.aggregator is None:
             return proposal
         sender = proposal.aggregator if "aggregator" in mutated else self.aggregator.address
         return replace(proposal, aggregator=sender, signature=self.aggregator.sign(digest_of(proposal)))
 
-    def _consistent(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
+    def _recompute_inputs(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
         """With 50% probability, recompute the request's inputs from its certificates, and the inputs hash to match."""
         if "inputs_hash" in mutated or self.random.random() < 0.5:
             return request
@@ -188,7 +192,7 @@ class Coalition:
 
     # ── Certificates ──────────────────────────────────────────────────────────────────────────────────
 
-    def certifiable(
+    def certifiable_claims(
         self, execution_id: ExecutionId, phase_index: PhaseIndex, threshold: BasisPoints
     ) -> list[Claim]:
         """List the claims about a phase or task that have a quorum once the coalition adds its signatures."""
@@ -247,7 +251,7 @@ class Coalition:
         known = next(reversed(self._attested[execution_id, index]), None)
         return None if known is None else known._replace(slot=known.slot._replace(round=round), result=result)
 
-    def _recertified(self, message: Speculative, mutated: frozenset[str]) -> Speculative:
+    def _rebuild_certificates(self, message: Speculative, mutated: frozenset[str]) -> Speculative:
         if not message.certified or "certificate" in mutated or not mutated & {"certified", "slot"}:
             return message
 
@@ -258,24 +262,26 @@ class Coalition:
 
         return replace(message, certified=tuple(map(recertify, message.certified)))
 
-    def _tick(self, message: TickCertificate | SeriesProposal, tick: CertifiedTick) -> CertifiedTick:
+    def _rebuild_tick(self, message: TickCertificate | SeriesProposal, tick: CertifiedTick) -> CertifiedTick:
         claim = self._claim(message.slot.execution_id, message.slot.phase_index, tick.round, tick.value)
         if claim is None:
             return tick
         return self.certified_tick(claim._replace(slot=claim.slot._replace(tick=tick.tick))) or tick
 
 
-def observed_in(slot: Slot) -> ObservationSlot:
+def observation_slot_for(slot: Slot) -> ObservationSlot:
     """Return the slot of the observations on which a proposal in `slot` is based."""
     observed = slot.observation_slot
-    return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
+    return (
+        observed.at_tick(SPECULATIVE_OBSERVATION_TICK) if slot.round >= FIRST_SPECULATIVE_ROUND else observed
+    )
 
 
-def outgoing(*messages: Message) -> Outgoing:
+def encode_outgoing(*messages: Message) -> Outgoing:
     """Encode messages for the bus."""
     return [(str(subject_of(message)), encode(message)) for message in messages]
 
 
-def wrong(result: bytes) -> bytes:
+def corrupt_result(result: bytes) -> bytes:
     """Return the wrong result on which all Byzantine nodes agree."""
     return result[:-1] + bytes([result[-1] ^ 1]) if result else b"\x01"

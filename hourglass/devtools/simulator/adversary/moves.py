@@ -27,18 +27,18 @@ from hourglass.devtools.simulator.adversary.schema import (
     values_at,
 )
 
-REMEMBERED = 24
+RECORDED_MESSAGES_PER_TYPE = 24
 """Number of recent messages kept per type as a source of values for swaps and replays."""
-DONOR_DRAWS = 12
+MAX_DONOR_ATTEMPTS = 12
 """Maximum attempts to find a recorded value that fits a field and differs from its current value."""
-SECOND_MOVE = 0.25
+SECOND_MUTATION_PROBABILITY = 0.25
 """Probability of applying a second mutation to the same message."""
 WORD = 32
 OMITTED = object()
 """Marks a value that is left out of its message, row or list."""
 
 
-class Move(Enum):
+class MutationKind(Enum):
     """The kinds of mutation. Each applies to any field and to a whole message."""
 
     DROP = "omit the field"
@@ -48,12 +48,12 @@ class Move(Enum):
     FORGE = "generate a new value"
 
 
-class Play(NamedTuple):
+class Mutation(NamedTuple):
     """One kind of mutation applied to one field of one message type."""
 
     kind: str
     path: Path
-    move: Move
+    move: MutationKind
 
     def __str__(self) -> str:
         return f"{self.move.name} {'.'.join((self.kind, *self.path))}"
@@ -65,36 +65,36 @@ class Mutator:
 
     tables: Tables
     random: Random
-    played: Counter[Play] = field(default_factory=Counter)
+    applied: Counter[Mutation] = field(default_factory=Counter)
     """Counts of the mutations that changed a message."""
     _fields: dict[str, dict[Path, Layout]] = field(init=False)
     _seen: dict[str, deque[list[Any]]] = field(
-        default_factory=lambda: defaultdict(lambda: deque(maxlen=REMEMBERED))
+        default_factory=lambda: defaultdict(lambda: deque(maxlen=RECORDED_MESSAGES_PER_TYPE))
     )
-    _decks: dict[str, list[Play]] = field(default_factory=lambda: defaultdict(list))
+    _untried: dict[str, list[Mutation]] = field(default_factory=lambda: defaultdict(list))
 
     def __post_init__(self) -> None:
         self._fields = {kind: fields_of(message_layout(shapes)) for kind, (_, shapes) in self.tables.items()}
 
-    def plays(self, kind: str) -> list[Play]:
+    def all_mutations(self, kind: str) -> list[Mutation]:
         """Return every combination of mutation kind and field for a message type."""
-        return [Play(kind, path, move) for path in self._fields[kind] for move in Move]
+        return [Mutation(kind, path, move) for path in self._fields[kind] for move in MutationKind]
 
     def remember(self, data: bytes) -> None:
         """Keep a well-formed message as a source of values."""
         envelope = msgpack.unpackb(data)
         self._seen[envelope["t"]].append(self._row(envelope))
 
-    def mutate(self, data: bytes) -> tuple[bytes | None, list[Play]]:
+    def mutate(self, data: bytes) -> tuple[bytes | None, list[Mutation]]:
         """Mutate a well-formed message once or twice. Return the result (None if dropped) and the mutations."""
         envelope = msgpack.unpackb(data)
         kind, row = envelope["t"], self._row(envelope)
         layout, plays = self._fields[kind][()], []
-        for _ in range(1 + (self.random.random() < SECOND_MOVE)):
-            play = self._deal(kind)
-            changed = self._edited(play, layout, row, 0)
+        for _ in range(1 + (self.random.random() < SECOND_MUTATION_PROBABILITY)):
+            play = self._next_mutation(kind)
+            changed = self._apply_at_path(play, layout, row, 0)
             if changed != row:
-                self.played[play] += 1
+                self.applied[play] += 1
                 plays.append(play)
                 row = changed
             if not fits(layout, row):
@@ -108,17 +108,17 @@ class Mutator:
     def _row(self, envelope: dict[str, Any]) -> list[Any]:
         return [envelope["b"].get(name) for name in self.tables[envelope["t"]][1]]
 
-    def _deal(self, kind: str) -> Play:
-        deck = self._decks[kind]
+    def _next_mutation(self, kind: str) -> Mutation:
+        deck = self._untried[kind]
         if not deck:
-            deck += self.plays(kind)
+            deck += self.all_mutations(kind)
             self.random.shuffle(deck)
         return deck.pop()
 
-    def _edited(self, play: Play, layout: Layout, value: Any, depth: int) -> Any:
+    def _apply_at_path(self, play: Mutation, layout: Layout, value: Any, depth: int) -> Any:
         """Apply the mutation to a value that lies `depth` steps along its path. Missing parent values are created."""
         if depth == len(play.path):
-            return self._moved(play, layout, value)
+            return self._apply_mutation(play, layout, value)
         step, above = play.path[depth], play.path[:depth]
         match layout:
             case Choice(options):
@@ -126,38 +126,38 @@ class Mutator:
                 option = next((option for option in leading if fits(option, value)), None)
                 if option is None:
                     option = self.random.choice(leading)
-                    value = self._created(play.kind, above, option)
-                return self._edited(play, option, value, depth)
+                    value = self._create_value(play.kind, above, option)
+                return self._apply_at_path(play, option, value, depth)
             case Row(names, members):
                 index, items = names.index(step), list(value)
-                items[index] = self._edited(play, members[index], items[index], depth + 1)
+                items[index] = self._apply_at_path(play, members[index], items[index], depth + 1)
                 return items
             case ListOf(item):
-                items = list(value) or [self._created(play.kind, (*above, step), item)]
+                items = list(value) or [self._create_value(play.kind, (*above, step), item)]
                 index = self.random.randrange(len(items))
-                items[index] = self._edited(play, item, items[index], depth + 1)
+                items[index] = self._apply_at_path(play, item, items[index], depth + 1)
                 return [entry for entry in items if entry is not OMITTED]
             case _:
                 raise ValueError(f"{play}: {layout} has no field {step!r}")
 
-    def _created(self, kind: str, path: Path, layout: Layout) -> Any:
-        known = self._borrowed([(kind, path)], layout, OMITTED)
-        return self._forged(layout, _empty(layout, None)) if known is OMITTED else known
+    def _create_value(self, kind: str, path: Path, layout: Layout) -> Any:
+        known = self._borrow_value([(kind, path)], layout, OMITTED)
+        return self._forge_value(layout, _empty(layout, None)) if known is OMITTED else known
 
-    def _moved(self, play: Play, layout: Layout, value: Any) -> Any:
+    def _apply_mutation(self, play: Mutation, layout: Layout, value: Any) -> Any:
         match play.move:
-            case Move.DROP:
+            case MutationKind.DROP:
                 return None if fits(layout, None) else OMITTED
-            case Move.EMPTY:
+            case MutationKind.EMPTY:
                 return _empty(layout, value)
-            case Move.SWAP:
-                return self._borrowed(self._similar(play, layout), layout, value)
-            case Move.REPLAY:
-                return self._borrowed([(play.kind, play.path)], layout, value)
-            case Move.FORGE:
-                return self._forged(layout, value)
+            case MutationKind.SWAP:
+                return self._borrow_value(self._similar_fields(play, layout), layout, value)
+            case MutationKind.REPLAY:
+                return self._borrow_value([(play.kind, play.path)], layout, value)
+            case MutationKind.FORGE:
+                return self._forge_value(layout, value)
 
-    def _similar(self, play: Play, layout: Layout) -> list[tuple[str, Path]]:
+    def _similar_fields(self, play: Mutation, layout: Layout) -> list[tuple[str, Path]]:
         """List the fields with the same name (likely to hold valid values) or, half of the time, with the same type."""
         by_name = self.random.random() < 0.5
         return [
@@ -168,9 +168,9 @@ class Mutator:
             if (path[-1:] == play.path[-1:] if by_name else type(other) is type(layout))
         ]
 
-    def _borrowed(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
+    def _borrow_value(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
         """Return a different value from the `donors` fields of recorded messages, or `present` if none is found."""
-        for _ in range(DONOR_DRAWS if donors else 0):
+        for _ in range(MAX_DONOR_ATTEMPTS if donors else 0):
             kind, path = self.random.choice(donors)
             if not self._seen[kind]:
                 continue
@@ -180,7 +180,7 @@ class Mutator:
                 return self.random.choice(others)
         return present
 
-    def _forged(self, layout: Layout, value: Any) -> Any:
+    def _forge_value(self, layout: Layout, value: Any) -> Any:
         """Generate a well-formed value that is close to the current value, at a boundary, or random."""
         random = self.random
         match layout:
@@ -197,17 +197,17 @@ class Mutator:
             case Text(longest):
                 return random.choice((f"{value}?", "\N{SNOWMAN}" * longest))[-longest:]
             case ListOf(item):
-                invented = self._forged(item, random.choice(value) if value else _empty(item, None))
+                invented = self._forge_value(item, random.choice(value) if value else _empty(item, None))
                 return random.choice(([*value, invented], [invented], [*value, *value[:1]], value[::-1]))
             case Row(_, members):
                 forged = random.randrange(len(members))
                 return [
-                    self._forged(member, entry) if index == forged else entry
+                    self._forge_value(member, entry) if index == forged else entry
                     for index, (member, entry) in enumerate(zip(members, value, strict=True))
                 ]
             case Choice(options):
                 option = random.choice([option for option in options if not isinstance(option, Absent)])
-                return self._forged(option, value if fits(option, value) else _empty(option, None))
+                return self._forge_value(option, value if fits(option, value) else _empty(option, None))
             case Absent():
                 return None
 

@@ -9,13 +9,18 @@ from random import Random
 
 from hourglass.bls.curve import G1Point, hash_to_g1
 from hourglass.bls.signatures import default_backend
-from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, outgoing, wrong
+from hourglass.devtools.simulator.adversary.coalition import (
+    Coalition,
+    Outgoing,
+    corrupt_result,
+    encode_outgoing,
+)
 from hourglass.workflow import abi
 from messages.fields import BLS_SIGNATURE_BYTES
 from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, Message, decode
 
-FLOOD = 12
+FLOOD_SIZE = 12
 """Number of messages in a flood. More would only slow down the simulation."""
 
 
@@ -47,15 +52,15 @@ class ByzantineOperator:
     trace: Callable[[str], None]
     _delayed: deque[tuple[str, bytes]] = field(default_factory=deque)
 
-    def says(self, subject: str, data: bytes) -> Outgoing:
+    def tamper_with_message(self, subject: str, data: bytes) -> Outgoing:
         """Return the messages to publish in place of the agent's message."""
         late = [self._delayed.popleft() for _ in range(len(self._delayed))]
-        self.coalition.overhear(data)
+        self.coalition.record_message(data)
         tactic = self.random.choice(TACTICS)
         self.trace(tactic.name)
-        return late + self._replaced(tactic, subject, data)
+        return late + self._apply_tactic(tactic, subject, data)
 
-    def _replaced(self, tactic: Tactic, subject: str, data: bytes) -> Outgoing:
+    def _apply_tactic(self, tactic: Tactic, subject: str, data: bytes) -> Outgoing:
         match tactic, decode(data):
             case Tactic.SILENT, _:
                 return []
@@ -64,14 +69,18 @@ class ByzantineOperator:
                 self.trace(", ".join(map(str, plays)))
                 return mutated if tactic is Tactic.MUTATE else [(subject, data), *mutated]
             case Tactic.COLLUDE, Attestation() as signed:
-                return outgoing(self._with_value(signed, wrong(signed.result)))
+                return encode_outgoing(self._with_value(signed, corrupt_result(signed.result)))
             case Tactic.COLLUDE, Observation() as observed:
                 # The last word is the value, also in a tick's observation.
-                return outgoing(self._with_value(observed, observed.observation.value[:-32] + _word(10**30)))
+                return encode_outgoing(
+                    self._with_value(observed, observed.observation.value[:-32] + _word(10**30))
+                )
             case Tactic.CANCEL, Attestation() as signed if len(signed.signature) == BLS_SIGNATURE_BYTES:
-                return outgoing(self._shifted(signed))
+                return encode_outgoing(self._shift_signature(signed))
             case Tactic.FLOOD, (Attestation() | Observation()) as response:
-                return outgoing(*(self._with_value(response, _word(number)) for number in range(FLOOD)))
+                return encode_outgoing(
+                    *(self._with_value(response, _word(number)) for number in range(FLOOD_SIZE))
+                )
             case Tactic.DELAY, _:
                 self._delayed.append((subject, data))
                 return []
@@ -84,12 +93,12 @@ class ByzantineOperator:
 
     def _with_value(self, response: Attestation | Observation, value: bytes) -> Message:
         if isinstance(response, Attestation):
-            return self.coalition.resigned(replace(response, result=value))
-        return self.coalition.resigned(
+            return self.coalition.resign(replace(response, result=value))
+        return self.coalition.resign(
             replace(response, observation=replace(response.observation, value=value))
         )
 
-    def _shifted(self, signed: Attestation) -> Attestation:
+    def _shift_signature(self, signed: Attestation) -> Attestation:
         """Return σ + X, or σ − X for every second operator: the sum of two such signatures is valid."""
         point = hash_to_g1(sha256(repr(tuple(signed.slot)).encode()).digest())
         shift = point if self.index % 2 else -point

@@ -7,7 +7,7 @@ from typing import Any
 from messages.fields import Shape
 
 Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
-"""The type of `messages.wire.TABLES`."""
+"""The type of `messages.wire.MESSAGE_CODECS`."""
 Path = tuple[str, ...]
 """The field names that lead from a message to a nested field. The empty path denotes the whole message."""
 ITEM = "[]"

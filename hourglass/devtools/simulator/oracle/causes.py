@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
-from hourglass.testing.fakes.chain.ledger import Mined
+from hourglass.testing.fakes.chain.ledger import MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.workflow import abi
 from hourglass.workflow.events import PhaseCompleted
@@ -12,12 +12,12 @@ from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 EVENT_PAYLOAD = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
-EVENT_MARK = keccak(b"Hourglass event")
+EVENT_PAYLOAD_PREFIX = keccak(b"Hourglass event")
 PHASE_COMPLETED = keccak(b"PhaseCompleted(bytes32,uint32,uint32,uint32,bytes,uint256,uint256,address)")
 PHASE_COMPLETED_DATA = ("uint32", "uint32", "bytes", "uint256", "uint256", "address")
 
 
-class TrueEvent(NamedTuple):
+class TriggerEvent(NamedTuple):
     """An event that can trigger an execution, in the form in which execution payloads encode it."""
 
     emitter: Address
@@ -33,7 +33,7 @@ class TrueEvent(NamedTuple):
         return ExecutionId(self.topics[1]) if self.topics[0] == PHASE_COMPLETED else None
 
 
-def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
+def events_in(mined: MinedBlock, state_machine: Address) -> list[TriggerEvent]:
     """List the block's `PhaseCompleted` events and the logs emitted by other contracts."""
     order = sorted(
         (log.log_index, log.tx_hash) for logs in (mined.events, mined.deliveries, mined.logs) for log in logs
@@ -42,14 +42,14 @@ def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
     def position(tx_hash: bytes, log_index: int) -> int:
         return sum(index < log_index and other == tx_hash for index, other in order)
 
-    found: list[TrueEvent] = []
+    found: list[TriggerEvent] = []
     for number, log in enumerate(mined.logs):
         # In the in-memory ledger, all logs from one call to an emitter share a log index.
         same_index_count = sum(
             (other.tx_hash, other.log_index) == (log.tx_hash, log.log_index) for other in mined.logs[:number]
         )
         place = position(log.tx_hash, log.log_index) + same_index_count
-        found.append(TrueEvent(log.emitter, log.tx_hash, place, log.topics, log.data))
+        found.append(TriggerEvent(log.emitter, log.tx_hash, place, log.topics, log.data))
     for logged in mined.events:
         if isinstance(done := logged.event, PhaseCompleted):
             workflow = mined.state.workflows[mined.state.executions[done.execution_id].workflow_id]
@@ -67,16 +67,16 @@ def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
                 done.submitter,
             )
             place, data = position(logged.tx_hash, logged.log_index), abi.encode(PHASE_COMPLETED_DATA, fields)
-            found.append(TrueEvent(state_machine, logged.tx_hash, place, topics, data))
+            found.append(TriggerEvent(state_machine, logged.tx_hash, place, topics, data))
     return found
 
 
-def named_event(payload: bytes) -> TrueEvent | None:
+def decode_claimed_event(payload: bytes) -> TriggerEvent | None:
     """Decode the event that a payload claims, without verifying it. Return None for other payloads."""
-    if not payload.startswith(EVENT_MARK):
+    if not payload.startswith(EVENT_PAYLOAD_PREFIX):
         return None
     _, emitter, tx_hash, position, topics, data = abi.decode(EVENT_PAYLOAD, payload)
-    return TrueEvent(Address(emitter), tx_hash, position, tuple(topics), data)
+    return TriggerEvent(Address(emitter), tx_hash, position, tuple(topics), data)
 
 
 def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
@@ -85,7 +85,7 @@ def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
     schedule = state.schedules.get(execution.initiator)
     if (execution.initiator if schedule is None else schedule.owner) != creator:
         return False
-    event = named_event(execution.payload)
+    event = decode_claimed_event(execution.payload)
     if event is None or event.upstream is None:
         return True
     return event.upstream in state.executions and is_authorized(state, state.executions[event.upstream])
@@ -96,7 +96,7 @@ def check_cause(history: ChainHistory, head: RecordedBlock, execution_id: Execut
     state = head.mined.state
     if execution_id not in state.executions:
         return "the execution does not exist"
-    event = named_event(state.executions[execution_id].payload)
+    event = decode_claimed_event(state.executions[execution_id].payload)
     if event is None:
         return None
     block = history.block_of(event.tx_hash, head)

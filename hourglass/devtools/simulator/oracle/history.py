@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import inf
 
-from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 
 
 @dataclass(slots=True, eq=False)
 class RecordedBlock:
     """A block on any fork, with the interval during which it was the head, in true Unix time."""
 
-    mined: Mined
+    mined: MinedBlock
     parent: "RecordedBlock | None"
     head_since: float
     head_until: float = inf
@@ -41,8 +41,8 @@ class ChainHistory:
 
     def update(self, now: float) -> None:
         """Record the blocks that have appeared since the last call."""
-        new: list[Mined] = []
-        mined: Mined | None = self.ledger.newest
+        new: list[MinedBlock] = []
+        mined: MinedBlock | None = self.ledger.newest
         while mined is not None and mined.header.hash not in self._by_hash:
             new.append(mined)
             mined = self.ledger.mined(mined.header.number - 1)

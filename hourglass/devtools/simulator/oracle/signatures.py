@@ -20,13 +20,13 @@ from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorize
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
 from hourglass.devtools.simulator.oracle.values import (
     AWAITED_DELIVERIES,
-    Ticks,
+    TickTimetable,
     claimed_ticks,
     computed_result,
-    number_in,
+    decode_trailing_int,
     tick_header,
 )
-from hourglass.devtools.simulator.workflows import is_seen
+from hourglass.devtools.simulator.workflows import is_plausible_observation
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI, REPORTS
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
@@ -47,7 +47,7 @@ from messages.types import Attestation, Observation
 Signed = Observation | Attestation
 SPECULATIVE_ROUND, SPECULATIVE_TICK = 2**31, 2**32 - 1
 HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
-READ_S = 2.5
+MAX_READ_TO_SIGN_S = 2.5
 """The longest time from a healthy operator's read of the chain to its signature."""
 RECOVERY_S = 60.0
 """How long the oracle relaxes its timing checks after an injected fault last affected an operator."""
@@ -61,17 +61,17 @@ PHASE_INPUTS = keccak(b"PhaseInputs(bytes32 payloadHash,uint32[] dependencies,by
 
 
 @dataclass(slots=True)
-class Excuses:
+class FaultExposure:
     """The injected faults that have affected one operator and relax the oracle's checks. Times are event loop times."""
 
     slow_at: float = -inf
     """The last time the operator's endpoint lagged or stalled, or its handler was slow."""
     wrong_clock_at: float = -inf
-    wavering_results: set[bytes] = field(default_factory=set)
+    nondeterministic_results: set[bytes] = field(default_factory=set)
     """Incorrect results that the operator's handlers returned because of an injected fault."""
 
 
-class Terms(NamedTuple):
+class AttemptParameters(NamedTuple):
     """The parameters with which a phase attempt is open, or would open."""
 
     attempt: int
@@ -94,19 +94,19 @@ class Oracle:
     """The true time at which the event loop's clock reads 0."""
     judged: Counter[str] = field(default_factory=Counter)
     """The number of signatures of each kind."""
-    excuses: dict[Address, Excuses] = field(default_factory=lambda: defaultdict(Excuses))
+    fault_exposure: dict[Address, FaultExposure] = field(default_factory=lambda: defaultdict(FaultExposure))
     committed: set[Address] = field(default_factory=set)
     """Operators with `committed_to_judge`. They must not sign conflicting rounds, even after losing their journal."""
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
-    _journals: dict[Signed, int] = field(default_factory=dict)
+    _journal_losses: dict[Signed, int] = field(default_factory=dict)
 
     def clock(self) -> float:
         """Return the simulation's true Unix time."""
         return self.epoch + asyncio.get_running_loop().time()
 
-    def judge(self, signed: Signed, journal_losses: int) -> None:
+    def check_and_record(self, signed: Signed, journal_losses: int) -> None:
         """Check and record a signature, unless already seen. `journal_losses` counts the operator's data losses."""
         if signed in self._known:
             return
@@ -114,7 +114,7 @@ class Oracle:
         self.history.update(self.clock())
         kind = kind_of(signed)
         self.judged[kind] += 1
-        self._journals[signed] = journal_losses
+        self._journal_losses[signed] = journal_losses
         if isinstance(signed, Observation):
             problem = self._check_repeated(signed)
             self._observations[signed.slot].append(signed)
@@ -123,13 +123,13 @@ class Oracle:
             self._attestations[signed.slot.observation_slot].append(signed)
         problem = problem or self.check(signed)
         if problem is not None:
-            self.broken(f"An honest operator signed the {kind} in {name_of(signed.slot)}, but {problem}.")
+            self.broken(f"An honest operator signed the {kind} in {format_slot(signed.slot)}, but {problem}.")
 
     def check(self, signed: Signed) -> str | None:
         """Check a signature that is made now against the recorded history, without recording it."""
         now = self.clock()
-        is_slow = now - self.epoch - self.excuses[signed.operator].slow_at < RECOVERY_S
-        heads = list(self.history.heads_since(-inf if is_slow else now - READ_S))
+        is_slow = now - self.epoch - self.fault_exposure[signed.operator].slow_at < RECOVERY_S
+        heads = list(self.history.heads_since(-inf if is_slow else now - MAX_READ_TO_SIGN_S))
         slot, machine_settings = signed.slot, self.history.ledger.home
         contract = {ContractKind.TASK: MAILBOX, ContractKind.REPORT: REPORTS}.get(
             slot.kind, machine_settings.state_machine
@@ -138,21 +138,26 @@ class Oracle:
             return "it is for another chain or contract"
         if slot.kind is ContractKind.PHASE:
             return (
-                _for_any(self._check_phase(signed, head) for head in heads)
-                or _for_any(check_cause(self.history, head, slot.execution_id) for head in heads)
+                _violation_unless_any_passes(self._check_phase(signed, head) for head in heads)
+                or _violation_unless_any_passes(
+                    check_cause(self.history, head, slot.execution_id) for head in heads
+                )
                 or self._check_time(signed, heads)
             )
         if isinstance(signed, Observation) or signed.slot.round != 0:
             return f"a {slot.kind} has neither observations nor rounds"
         check = self._check_task if slot.kind is ContractKind.TASK else self._check_report
-        return _for_any(check(signed, head) for head in heads)
+        return _violation_unless_any_passes(check(signed, head) for head in heads)
 
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
 
     def _check_repeated(self, signed: Observation) -> str | None:
         """Check for a second observation in a slot. Observations are not slashable, so a journal loss permits one."""
         for earlier in self._observations[signed.slot]:
-            if earlier.operator == signed.operator and self._journals[earlier] == self._journals[signed]:
+            if (
+                earlier.operator == signed.operator
+                and self._journal_losses[earlier] == self._journal_losses[signed]
+            ):
                 return "it had already observed another value in that slot"
         return None
 
@@ -161,7 +166,7 @@ class Oracle:
         execution = state.executions.get(slot.execution_id)
         phases = () if execution is None else state.workflows[execution.workflow_id].definition.phases
         has_one_value = slot.tick != 0 or (
-            slot.phase_index < len(phases) and _computes(phases[slot.phase_index])
+            slot.phase_index < len(phases) and _is_deterministic(phases[slot.phase_index])
         )
         for earlier in self._attestations[slot.observation_slot]:
             if earlier.operator != signed.operator:
@@ -173,12 +178,12 @@ class Oracle:
             is_bound = (
                 slot.tick
                 or signed.operator in self.committed
-                or self._journals[earlier] == self._journals[signed]
+                or self._journal_losses[earlier] == self._journal_losses[signed]
             )
             if (
                 is_bound
                 and has_one_value
-                and _pinned(earlier) == _pinned(signed)
+                and _signed_parameters(earlier) == _signed_parameters(signed)
                 and earlier.result != signed.result
             ):
                 return f"it has signed another value under the same terms in round {earlier.slot.round}"
@@ -220,14 +225,16 @@ class Oracle:
         ):
             return "the phase has no ticks"
         if phase.phase_type is PhaseType.COORDINATION:
-            return self._check_agreed(signed, state, execution, phase)
+            return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation) or signed.slot.round not in HANDLER_ROUNDS:
             return "the phase has neither observations nor rounds"
         return self._check_computed(
             signed, computed_result(phase.name, execution.payload, matching.dependencies)
         )
 
-    def _terms(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> Iterator[Terms]:
+    def _terms(
+        self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
+    ) -> Iterator[AttemptParameters]:
         """Yield an open phase's parameters or, for a pending phase, all that valid certificates could produce."""
         state = head.mined.state
         workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
@@ -238,7 +245,9 @@ class Oracle:
             if head.mined.header.timestamp <= started.deadline:
                 results = (result for _, result in execution.results(dependencies))
                 pinned = started.operator_set, started.reference_timestamp, started.inputs_hash
-                yield Terms(started.attempt, *pinned, dict(zip(names, results, strict=True)), True)
+                yield AttemptParameters(
+                    started.attempt, *pinned, dict(zip(names, results, strict=True)), True
+                )
         elif current.status is PhaseStatus.PENDING:
             operator_set = workflow.operator_set(index)
             table = state.tables[operator_set][-1].reference_timestamp
@@ -246,7 +255,9 @@ class Oracle:
                 *(self._outcomes(head, execution, dependency) for dependency in dependencies)
             ):
                 inputs = _inputs_hash(execution.payload, dependencies, outcome)
-                yield Terms(1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False)
+                yield AttemptParameters(
+                    1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False
+                )
 
     def _outcomes(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> list[bytes]:
         """List a phase's on-chain result or, if it has none, every result for which a valid certificate could exist."""
@@ -268,7 +279,7 @@ class Oracle:
         return found
 
     def _certifiable(
-        self, state: ContractState, slot: ObservationSlot, terms: Terms, phase: PhaseDefinition
+        self, state: ContractState, slot: ObservationSlot, terms: AttemptParameters, phase: PhaseDefinition
     ) -> list[bytes]:
         signers: dict[tuple[int, bytes], list[Address]] = defaultdict(list)
         for signed in self._attestations[slot]:
@@ -294,17 +305,24 @@ class Oracle:
         return signed > 0 and signed * 10_000 >= total * phase.consensus_threshold
 
     def _check_computed(self, signed: Attestation, expected: bytes) -> str | None:
-        if signed.result == expected or signed.result in self.excuses[signed.operator].wavering_results:
+        if (
+            signed.result == expected
+            or signed.result in self.fault_exposure[signed.operator].nondeterministic_results
+        ):
             return None
-        return f"the result is {number_in(expected)}, not {number_in(signed.result)}"
+        return f"the result is {decode_trailing_int(expected)}, not {decode_trailing_int(signed.result)}"
 
-    def _check_agreed(
+    def _check_median(
         self, signed: Signed, state: ContractState, execution: ExecutionState, phase: PhaseDefinition
     ) -> str | None:
         """Check an observation, or the median of a quorum's observations."""
         if isinstance(signed, Observation):
-            number = number_in(signed.observation.value)
-            return None if is_seen(number, execution.payload) else f"no source reported {number}"
+            number = decode_trailing_int(signed.observation.value)
+            return (
+                None
+                if is_plausible_observation(number, execution.payload)
+                else f"no source reported {number}"
+            )
         slot = signed.slot.observation_slot
         observed = [
             observation
@@ -317,9 +335,9 @@ class Oracle:
         pinned = signed.operator_set, signed.reference_timestamp
         if not self._is_quorum(state, pinned, (observation.operator for observation in observed), phase):
             return "no quorum has observed"
-        numbers = [number_in(observation.observation.value) for observation in observed]
-        if not min(numbers) <= number_in(signed.result) <= max(numbers):
-            return f"{number_in(signed.result)} is outside the range of honest observations"
+        numbers = [decode_trailing_int(observation.observation.value) for observation in observed]
+        if not min(numbers) <= decode_trailing_int(signed.result) <= max(numbers):
+            return f"{decode_trailing_int(signed.result)} is outside the range of honest observations"
         return None
 
     def _check_continuous(
@@ -328,7 +346,7 @@ class Oracle:
         state: ContractState,
         execution: ExecutionState,
         phase: PhaseDefinition,
-        terms: Terms,
+        terms: AttemptParameters,
     ) -> str | None:
         if _is_speculative(signed):
             return "a CONTINUOUS phase can't be signed speculatively"
@@ -338,7 +356,7 @@ class Oracle:
             value = signed.observation.value if isinstance(signed, Observation) else signed.result
             if slot.tick > ticks.total or not value.startswith(tick_header(phase, ticks, slot.tick)):
                 return "the phase has no such tick, or the value has another timestamp"
-            return self._check_agreed(signed, state, execution, phase)
+            return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation):
             return "operators must not sign observations of a whole series"
         try:
@@ -360,7 +378,10 @@ class Oracle:
         if not (is_series or isinstance(signed, Observation)):
             return None
         timetables = [ticks for head in heads if (ticks := _ticks(head.mined.state, signed.slot)) is not None]
-        if not timetables or now - self.epoch - self.excuses[signed.operator].wrong_clock_at < RECOVERY_S:
+        if (
+            not timetables
+            or now - self.epoch - self.fault_exposure[signed.operator].wrong_clock_at < RECOVERY_S
+        ):
             return None
         due = min(ticks.timestamp(signed.slot.tick or ticks.total) for ticks in timetables)
         # A block whose timestamp is ahead of the true time moves the chain's clock, which operators follow.
@@ -381,7 +402,7 @@ class Oracle:
         ):
             return "the task is not open"
         task = task_state.created
-        if _pinned(signed) != (
+        if _signed_parameters(signed) != (
             task.operator_set,
             task.reference_timestamp,
             _inputs_hash(task.payload, (), ()),
@@ -394,10 +415,10 @@ class Oracle:
             head.mined.state, signed.operator, signed.operator_set, signed.reference_timestamp
         ):
             return "the operator is not in the table"
-        (report,) = load_contract("Reports").answer("reportOf", signed.result)
+        (report,) = load_contract("Reports").decode_result("reportOf", signed.result)
         destination, (account, *_), _, certified = report
         if expiry := signed.result[len(abi.encode([REPORT_ABI], [report])) :]:
-            lifetime_s = number_in(expiry) - head.mined.header.timestamp
+            lifetime_s = decode_trailing_int(expiry) - head.mined.header.timestamp
             if not 0 < lifetime_s <= MAX_REPORT_LIFETIME_S:
                 return f"it expires in {lifetime_s} s"
         execution_id, number, workflow_id, *_, initiator, _, index, _, payload, result = certified
@@ -432,13 +453,13 @@ def kind_of(signed: Signed) -> str:
     return f"tick {noun}" if signed.slot.tick else noun
 
 
-def name_of(slot: ObservationSlot | Slot) -> str:
+def format_slot(slot: ObservationSlot | Slot) -> str:
     """Format a slot for a violation message."""
     name = f"phase {slot.phase_index} of 0x{slot.execution_id.hex()[:8]}, attempt {slot.attempt}, tick {slot.tick}"
     return f"{name}, round {slot.round}" if isinstance(slot, Slot) else name
 
 
-def _for_any(problems: Iterable[str | None]) -> str | None:
+def _violation_unless_any_passes(problems: Iterable[str | None]) -> str | None:
     """Return None if the check passed for any block, otherwise the violation found for the latest block."""
     first = None
     for problem in problems:
@@ -454,18 +475,18 @@ def _is_speculative(signed: Signed) -> bool:
     return signed.slot.round >= SPECULATIVE_ROUND
 
 
-def _computes(phase: PhaseDefinition) -> bool:
+def _is_deterministic(phase: PhaseDefinition) -> bool:
     return phase.phase_type not in (PhaseType.COORDINATION, PhaseType.CONTINUOUS)
 
 
-def _pinned(signed: Attestation) -> tuple[OperatorSetId, ReferenceTimestamp, bytes]:
+def _signed_parameters(signed: Attestation) -> tuple[OperatorSetId, ReferenceTimestamp, bytes]:
     return signed.operator_set, signed.reference_timestamp, signed.inputs_hash
 
 
-def _matches(signed: Signed, terms: Terms) -> bool:
+def _matches(signed: Signed, terms: AttemptParameters) -> bool:
     if isinstance(signed, Observation):
         return (signed.operator_set, signed.inputs_hash) == (terms.operator_set, terms.inputs_hash)
-    return _pinned(signed) == (terms.operator_set, terms.reference_timestamp, terms.inputs_hash)
+    return _signed_parameters(signed) == (terms.operator_set, terms.reference_timestamp, terms.inputs_hash)
 
 
 def _is_member(
@@ -479,7 +500,7 @@ def _number_of(state: ContractState, execution: ExecutionState) -> int:
     return list(state.executions).index(execution.execution_id) + 1
 
 
-def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> Ticks | None:
+def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
     """Return the timetable of the slot's attempt; None unless that is the latest attempt of a CONTINUOUS phase."""
     execution = state.executions.get(slot.execution_id)
     started = None if execution is None else execution.phase(slot.phase_index).started
@@ -488,7 +509,9 @@ def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> Ticks | None:
     phase = state.workflows[execution.workflow_id].definition.phases[slot.phase_index]
     if phase.phase_type is not PhaseType.CONTINUOUS:
         return None
-    return Ticks.of(phase, state.openings[slot.execution_id, slot.phase_index].at, started.deadline)
+    return TickTimetable.of(
+        phase, state.attempt_starts[slot.execution_id, slot.phase_index].at, started.deadline
+    )
 
 
 def _inputs_hash(payload: bytes, dependencies: Iterable[int], results: Iterable[bytes]) -> bytes:

@@ -9,11 +9,11 @@ from hourglass.workflow.definition import PhaseDefinition
 
 AWAITED_DELIVERIES = {"validate": "update"}
 """Phases whose condition is the delivery of another phase's result."""
-SERIES = ("uint32", "uint32", "bool", "uint256", "bytes[]")
-LATEST = ("uint32", "uint32", "uint64", "bytes")
+SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
+LATEST_VALUE_ABI = ("uint32", "uint32", "uint64", "bytes")
 
 
-class Ticks(NamedTuple):
+class TickTimetable(NamedTuple):
     """The timetable of a CONTINUOUS attempt."""
 
     first_at: int
@@ -21,7 +21,7 @@ class Ticks(NamedTuple):
     total: int
 
     @classmethod
-    def of(cls, phase: PhaseDefinition, started_at: int, deadline: int) -> "Ticks":
+    def of(cls, phase: PhaseDefinition, started_at: int, deadline: int) -> "TickTimetable":
         """Derive the timetable from the phase's metadata."""
         interval_s, updates = abi.decode(("uint256", "uint256"), phase.metadata[:64])
         length_s = deadline - started_at
@@ -36,7 +36,7 @@ class Ticks(NamedTuple):
         return self.first_at + (tick - 1) * self.interval_s
 
 
-def number_in(value: bytes) -> int:
+def decode_trailing_int(value: bytes) -> int:
     """Return the integer at the end of a result or an observation."""
     return int.from_bytes(value[-32:], "big", signed=True)
 
@@ -49,29 +49,31 @@ def computed_result(name: str, payload: bytes, dependencies: Mapping[str, bytes 
         case (("second" | "validate"), _):
             number = true_value(payload) + 1
         case "act", {"agree": bytes(agreed)}:
-            number = 2 * number_in(agreed)
+            number = 2 * decode_trailing_int(agreed)
         case "combine", {"act": bytes(acted), "follow": bytes(series)}:
-            number = number_in(acted) + abi.decode(SERIES, series)[1]
+            number = decode_trailing_int(acted) + abi.decode(SERIES_ABI, series)[1]
         case _:
             raise ValueError(f"the oracle has no result for phase {name!r}: add it to `computed_result`")
     return abi.encode(["int256"], [number])
 
 
-def tick_header(phase: PhaseDefinition, ticks: Ticks, tick: int) -> bytes:
+def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int) -> bytes:
     """Return the first bytes of a tick's value: a stream's timestamp, or the flag that the series continues."""
     return b"\2" + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else b"\0"
 
 
-def claimed_ticks(phase: PhaseDefinition, ticks: Ticks, result: bytes) -> tuple[int, dict[int, bytes]]:
+def claimed_ticks(
+    phase: PhaseDefinition, ticks: TickTimetable, result: bytes
+) -> tuple[int, dict[int, bytes]]:
     """Return the number of ticks in a CONTINUOUS phase's result, and the signed value of each tick that it claims.
 
     Raises ValueError for a malformed result.
     """
     if phase.is_stream:
-        total, count, timestamp, value = abi.decode(LATEST, result)
+        total, count, timestamp, value = abi.decode(LATEST_VALUE_ABI, result)
         signed = b"\2" + timestamp.to_bytes(8, "big") + count.to_bytes(4, "big") + value
         return total, {(timestamp - ticks.first_at) // ticks.interval_s + 1: signed} if count else {}
-    total, count, stopped, bitmap, values = abi.decode(SERIES, result)
+    total, count, stopped, bitmap, values = abi.decode(SERIES_ABI, result)
     numbers = [bit + 1 for bit in range(bitmap.bit_length()) if bitmap >> bit & 1]
     if stopped or count != len(numbers):
         raise ValueError("the series is stopped, or its count differs from its bitmap")

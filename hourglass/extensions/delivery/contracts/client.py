@@ -10,13 +10,16 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.consumer_errors import UNEXPLAINED
-from hourglass.extensions.delivery.contracts.execution_numbers import executions_until, number_among
+from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
+from hourglass.extensions.delivery.contracts.execution_numbers import (
+    find_execution_number,
+    read_execution_count,
+)
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,
@@ -24,10 +27,10 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliveryArguments,
     DeliveryRefusal,
     LoggedDeliveryEvent,
-    Refused,
+    RefusalOutcome,
 )
-from hourglass.extensions.delivery.contracts.receivers import is_receiver, judges_for_receivers
-from hourglass.extensions.delivery.contracts.simulation import gas_to_deliver
+from hourglass.extensions.delivery.contracts.receivers import is_cre_receiver, protects_cre_consumers
+from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
@@ -39,7 +42,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 
-STARTED = "WorkflowExecutionStarted"
+EXECUTION_STARTED_EVENT = "WorkflowExecutionStarted"
 WEI_PER_GWEI = 10**9
 
 
@@ -50,7 +53,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     contract: Contract = field(default_factory=partial(load_contract, "Deliveries"), init=False)
     only_paid: bool = False
     """If True, skip deliveries whose gas the workflow's creator does not reimburse."""
-    judges_for_receivers: bool = True
+    protects_cre_consumers: bool = True
     """True if the contract protects Chainlink CRE consumers from third-party and stale results. Older releases do not.
     """
 
@@ -63,7 +66,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             event = Delivered(f["executionId"], f["phaseIndex"], f["consumer"])
         else:
             return None
-        return LoggedDeliveryEvent(*decoding.standing(log), event)
+        return LoggedDeliveryEvent(*decoding.log_position(log), event)
 
     # ── Contract state ────────────────────────────────────────────────────────────────────────────────
 
@@ -76,31 +79,31 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         """Return True if the consumer has processed the phase's result of the execution with this number."""
         return bool(await self.read_one("isDelivered", workflow_id, phase_index, number))
 
-    async def starts_for(self, creator: Address, starter: Address) -> bool:
+    async def is_sponsored_starter(self, creator: Address, starter: Address) -> bool:
         """Return True if `creator` sponsors the executions that `starter` starts."""
         return bool(await self.read_one("startsFor", creator, starter))
 
-    async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
+    async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         workflow = await self.chain.workflow(workflow_id)
         if workflow is None:
             return False
-        return initiator == workflow.creator or await self.starts_for(workflow.creator, initiator)
+        return initiator == workflow.creator or await self.is_sponsored_starter(workflow.creator, initiator)
 
-    async def lets_strangers_act(self, consumer: Address) -> bool:
+    async def is_open_to_third_parties(self, consumer: Address) -> bool:
         """Return True if third parties can deliver results of their own executions to this consumer.
 
         This is the case for a Chainlink CRE consumer behind an older `Deliveries` contract, whatever aggregators do.
         """
-        return not self.judges_for_receivers and await is_receiver(self.chain, consumer)
+        return not self.protects_cre_consumers and await is_cre_receiver(self.chain, consumer)
 
-    def trusting(self, starter: Address) -> CallContract:
+    def build_set_starter_call(self, starter: Address) -> CallContract:
         """Build the call with which a creator sponsors the executions that `starter` starts."""
         return self.call("setStarter", starter, True)
 
     async def executions_before(self, block: BlockNumber) -> int:
         """Return the number of executions that started before `block`."""
-        return await self._count_until(BlockNumber(block - 1)) if block else 0
+        return await self._count_executions_until(BlockNumber(block - 1)) if block else 0
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
         """Return the execution's workflow ID, or None if the execution is unknown."""
@@ -115,25 +118,25 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
                 self.chain.chain_id,
                 self.chain.state_machine,
                 view,
-                await self._count_until(None),
+                await self._count_executions_until(None),
             )
-            found = await asyncio.to_thread(number_among, *search_arguments)
+            found = await asyncio.to_thread(find_execution_number, *search_arguments)
             if found is not None:
                 return found
         raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
 
-    async def _count_until(self, block: BlockNumber | None) -> int:
+    async def _count_executions_until(self, block: BlockNumber | None) -> int:
         """Count the executions started up to and including `block` (None means the head block).
 
         Reads the counter from contract storage, and falls back to counting events.
         """
-        count = await executions_until(self.chain, block)
+        count = await read_execution_count(self.chain, block)
         if count is not None:
             return count
         last = (await self.chain.head()).number if block is None else block
-        topic = self.chain.machine.topic(STARTED)
+        topic = self.chain.machine.topic(EXECUTION_STARTED_EVENT)
         read = partial(self.chain.logs_matching, self.chain.state_machine, (topic,))
-        return sum([len(logs) async for _, logs in in_ranges(read, await self.chain.start_block(), last)])
+        return sum([len(logs) async for _, logs in read_in_ranges(read, await self.chain.start_block(), last)])
 
     async def result_of(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
         """Return a completed phase's full result, even if the state machine stores only its hash."""
@@ -154,44 +157,44 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         data = self.contract.call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         )
-        found = await gas_to_deliver(self.chain, self.address, data, sender, after_pool)
+        found = await estimate_delivery_gas(self.chain, self.address, data, sender, after_pool)
         if isinstance(found, DeliveryRefusal):
-            return await self._with_limit(found, arguments)
+            return await self._add_gas_limit_hint(found, arguments)
         delivery_call = DeliverResult(self.address, data, min_gas=found)
         if (
-            not self.judges_for_receivers
-            and (checked := await self._judged(arguments, delivery_call)) is not delivery_call
+            not self.protects_cre_consumers
+            and (checked := await self._check_cre_initiator(arguments, delivery_call)) is not delivery_call
         ):
             return checked
         if self.only_paid:
             await self._require_payment(arguments, delivery_call, sender, after_pool)
         return delivery_call
 
-    async def _with_limit(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
+    async def _add_gas_limit_hint(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
         """Add the consumer's gas limit to the error text if the consumer may have run out of gas."""
-        if refusal.error != UNEXPLAINED:
+        if refusal.error != EMPTY_REVERT_MESSAGE:
             return refusal
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
             return refusal
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
         limit = "" if consumer is None else f": its `gas_limit` is {consumer.gas_limit:,}"
-        return replace(refusal, error=UNEXPLAINED + limit)
+        return replace(refusal, error=EMPTY_REVERT_MESSAGE + limit)
 
-    async def _judged(
+    async def _check_cre_initiator(
         self, arguments: DeliveryArguments, delivery_call: DeliverResult
     ) -> DeliverResult | DeliveryRefusal:
         """Reject a third party's result for a Chainlink CRE consumer, because an older contract does not."""
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
-            return DeliveryRefusal(Refused.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
+            return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
-        if consumer is None or not await is_receiver(self.chain, consumer.account):
+        if consumer is None or not await is_cre_receiver(self.chain, consumer.account):
             return delivery_call
-        if await self.is_own_start(execution.workflow_id, execution.initiator):
-            return replace(delivery_call, is_judged=False)
+        if await self.is_sponsored_initiator(execution.workflow_id, execution.initiator):
+            return replace(delivery_call, is_checked_on_chain=False)
         error = f"the execution was started by a third party: {execution.initiator}"
-        return DeliveryRefusal(Refused.DECLINED, error, is_judged=False)
+        return DeliveryRefusal(RefusalOutcome.DECLINED, error, is_checked_on_chain=False)
 
     async def _require_payment(
         self, arguments: DeliveryArguments, call: DeliverResult, sender: Address, after_pool: bool
@@ -210,8 +213,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         cost = price * await self.chain.estimate_gas(call, sender, after_pool)
         if price > max_gas_price_wei or cost > available:
             detail = (
-                f"The delivery costs {ETHER.shown(cost)}, but {workflow.creator} currently reimburses up to "
-                f"{ETHER.shown(available)}, at a gas price of at most {max_gas_price_wei / WEI_PER_GWEI:g} gwei."
+                f"The delivery costs {ETHER.format_amount(cost)}, but {workflow.creator} currently reimburses up to "
+                f"{ETHER.format_amount(available)}, at a gas price of at most {max_gas_price_wei / WEI_PER_GWEI:g} gwei."
             )
             raise ChainError(Reason.DELIVERY_UNPAID, detail)
 
@@ -225,8 +228,8 @@ async def open_deliveries(
     """
     if config.deliveries is None:
         return None
-    address = await chain.contract_beside("Deliveries", config.deliveries)
-    return EvmDeliveries(chain, address, only_paid, await judges_for_receivers(chain, address))
+    address = await chain.companion_contract("Deliveries", config.deliveries)
+    return EvmDeliveries(chain, address, only_paid, await protects_cre_consumers(chain, address))
 
 
 def _consumer(account: Address, gas_limit: int) -> Consumer | None:

@@ -3,14 +3,14 @@
 from collections.abc import Sequence
 from typing import Any
 
-from hourglass.chain.codec import ERROR, SELECTOR_BYTES, error_among, load_contract
+from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, decode_error_with, load_contract
 from hourglass.chain.contract_errors import reason_of
-from hourglass.chain.decoding import in_words
-from hourglass.chain.other_errors import other_error
-from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.chain.decoding import format_contract_error
+from hourglass.chain.other_errors import decode_external_error
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.workflow.identifiers import WORD_BYTES
 
-KNOWN = (
+KNOWN_CONTRACTS = (
     "Deliveries",
     "PriceFeed",
     "FixedCall",
@@ -22,18 +22,18 @@ KNOWN = (
     "Treasury",
 )
 """Contracts whose errors are decoded: the delivery contracts, the bundled consumers and the state machine."""
-LEADS_TO = {
-    "AlreadyDelivered": Refused.DELIVERED,
-    "OtherNumber": Refused.MISCOUNTED,
-    "OldResult": Refused.DECLINED,
-    "OldAnswer": Refused.DECLINED,
-    "InitiatorNotTrusted": Refused.DECLINED,
-    "StartedByStranger": Refused.DECLINED,
-    "StartedTooEarly": Refused.DECLINED,
-    "OtherWorkflow": Refused.HOPELESS,
-    "NotAPrice": Refused.HOPELESS,
-    "NotAnAccount": Refused.HOPELESS,
-    "NotOpen": Refused.HOPELESS,
+OUTCOME_BY_ERROR = {
+    "AlreadyDelivered": RefusalOutcome.DELIVERED,
+    "OtherNumber": RefusalOutcome.MISCOUNTED,
+    "OldResult": RefusalOutcome.DECLINED,
+    "OldAnswer": RefusalOutcome.DECLINED,
+    "InitiatorNotTrusted": RefusalOutcome.DECLINED,
+    "StartedByStranger": RefusalOutcome.DECLINED,
+    "StartedTooEarly": RefusalOutcome.DECLINED,
+    "OtherWorkflow": RefusalOutcome.HOPELESS,
+    "NotAPrice": RefusalOutcome.HOPELESS,
+    "NotAnAccount": RefusalOutcome.HOPELESS,
+    "NotOpen": RefusalOutcome.HOPELESS,
 }
 """Delivery outcome for each known error. Any other error is treated as temporary and retried."""
 PANICS = {
@@ -46,48 +46,48 @@ PANICS = {
     0x41: "too much memory was requested",
 }
 """Solidity's panic codes."""
-UNEXPLAINED = "the call reverted without a reason, or ran out of gas"
+EMPTY_REVERT_MESSAGE = "the call reverted without a reason, or ran out of gas"
 
 
-def refusal_of(data: bytes) -> DeliveryRefusal:
+def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
     """Convert the revert data of `deliver` to a `DeliveryRefusal`."""
     name, fields = load_contract("Deliveries").error(data)
     if name == "ConsumerFailed" and fields:
         _, reason = fields
-        return DeliveryRefusal(_leads_to(reason), error_text(reason))
-    if name in LEADS_TO or name == "NotAConsumer":
-        return DeliveryRefusal(LEADS_TO.get(name, Refused.TRY_AGAIN), error_text(data))
-    return DeliveryRefusal(Refused.TRY_AGAIN, error_text(data), reason_of(*_named(data)))
+        return DeliveryRefusal(_classify_consumer_error(reason), error_text(reason))
+    if name in OUTCOME_BY_ERROR or name == "NotAConsumer":
+        return DeliveryRefusal(OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN), error_text(data))
+    return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, error_text(data), reason_of(*_decode_error(data)))
 
 
 def error_text(data: bytes) -> str:
     """Format revert data as readable text. `data` may be truncated."""
     if not data:
-        return UNEXPLAINED
-    if data[:SELECTOR_BYTES] == ERROR:
-        return _printable(_text_in(data[SELECTOR_BYTES:]))
-    name, fields = _named(data)
+        return EMPTY_REVERT_MESSAGE
+    if data[:SELECTOR_BYTES] == ERROR_SELECTOR:
+        return _printable(_decode_error_string(data[SELECTOR_BYTES:]))
+    name, fields = _decode_error(data)
     if name == "Panic" and fields:
         (code,) = fields
         return f"Panic({code:#04x}): {PANICS.get(code, 'see the Solidity documentation')}"
     if name:
-        return _printable(in_words(name, fields))
+        return _printable(format_contract_error(name, fields))
     return "0x" + data.hex()
 
 
-def _leads_to(reason: bytes) -> Refused:
-    name, _ = error_among(KNOWN, reason) or ("", ())
+def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
+    name, _ = decode_error_with(KNOWN_CONTRACTS, reason) or ("", ())
     # These errors of `Deliveries` can only come from a consumer that re-entered it, so they say nothing about this
     # delivery.
-    found = LEADS_TO.get(name, Refused.TRY_AGAIN)
-    return Refused.TRY_AGAIN if found in (Refused.DELIVERED, Refused.MISCOUNTED) else found
+    found = OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN)
+    return RefusalOutcome.TRY_AGAIN if found in (RefusalOutcome.DELIVERED, RefusalOutcome.MISCOUNTED) else found
 
 
-def _named(data: bytes) -> tuple[str, Sequence[Any]]:
-    return error_among(KNOWN, data) or other_error(data)
+def _decode_error(data: bytes) -> tuple[str, Sequence[Any]]:
+    return decode_error_with(KNOWN_CONTRACTS, data) or decode_external_error(data)
 
 
-def _text_in(data: bytes) -> str:
+def _decode_error_string(data: bytes) -> str:
     """Decode the message of an `Error(string)`, which may be truncated."""
     start = 2 * WORD_BYTES
     length = int.from_bytes(data[WORD_BYTES:start], "big")

@@ -32,7 +32,7 @@ async def deliveries_for(
     return await (require_deliveries if definition.consumers else open_deliveries)(chain, config)
 
 
-async def name_consumers(
+async def set_consumers(
     sender: TransactionSender,
     deliveries: Deliveries | None,
     workflow_id: WorkflowId,
@@ -51,12 +51,12 @@ async def name_consumers(
         current = await deliveries.consumer_of(workflow_id, index)
         if current == wanted:
             continue
-        call = naming(deliveries.address, workflow_id, index, wanted)
+        call = build_set_consumer_call(deliveries.address, workflow_id, index, wanted)
         gas_used += (await sender.send(call)).gas_used
     return gas_used
 
 
-def naming(
+def build_set_consumer_call(
     deliveries: Address, workflow_id: WorkflowId, phase_index: PhaseIndex, wanted: Consumer | None
 ) -> CallContract:
     """Build the `setConsumer` call for a phase. If `wanted` is None, the call removes the phase's consumer."""

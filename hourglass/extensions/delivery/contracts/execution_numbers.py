@@ -16,7 +16,7 @@ COUNT_OFFSET, COUNT_BYTES = 4, 8
 """Byte offset and length of the counter within the storage word. A 20-byte address follows the counter."""
 
 
-async def executions_until(chain: "EvmChain", block: BlockNumber | None) -> int | None:
+async def read_execution_count(chain: "EvmChain", block: BlockNumber | None) -> int | None:
     """Read from storage how many executions had started by the end of `block` (None means the latest block).
 
     Returns None if the RPC endpoint rejects the request or returns an invalid response.
@@ -24,17 +24,17 @@ async def executions_until(chain: "EvmChain", block: BlockNumber | None) -> int 
     at = "latest" if block is None else hex(block)
     try:
         word = await chain.rpc.request("eth_getStorageAt", str(chain.state_machine), hex(COUNT_SLOT), at)
-        return count_in(bytes.fromhex(word.removeprefix("0x")).rjust(WORD_BYTES, b"\0"))
+        return decode_execution_count(bytes.fromhex(word.removeprefix("0x")).rjust(WORD_BYTES, b"\0"))
     except (RpcRefusedError, ValueError, TypeError, AttributeError):
         return None
 
 
-def count_in(word: bytes) -> int:
+def decode_execution_count(word: bytes) -> int:
     """Extract the execution counter from its storage word."""
     return int.from_bytes(word[COUNT_OFFSET : COUNT_OFFSET + COUNT_BYTES], "big")
 
 
-def number_among(
+def find_execution_number(
     chain_id: ChainId, state_machine: Address, execution: ExecutionView, count: int
 ) -> int | None:
     """Find the execution's number by trying `count`, `count - 1` and so on. Return None if no number matches.

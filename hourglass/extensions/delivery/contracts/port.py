@@ -73,11 +73,11 @@ class DeliverResult(CallContract):
 
     Actual usage is lower, because the contract requires that the consumer's full gas limit is available.
     """
-    is_judged: bool = field(default=True, compare=False)
+    is_checked_on_chain: bool = field(default=True, compare=False)
     """True if the contract or consumer rejects third-party and stale results. If False, the sender must filter them."""
 
 
-class Refused(Enum):
+class RefusalOutcome(Enum):
     """Classification of a delivery that reverts."""
 
     DELIVERED = "delivered"
@@ -97,12 +97,12 @@ class Refused(Enum):
 class DeliveryRefusal:
     """The reason why a delivery would currently fail."""
 
-    leads_to: Refused
+    outcome: RefusalOutcome
     error: str
     """The decoded revert error. If the consumer was called, this is the consumer's error."""
     reason: Reason = field(default=Reason.CONSUMER_FAILED, compare=False)
     """The reason code. It differs from `CONSUMER_FAILED` if the consumer did not cause the failure."""
-    is_judged: bool = field(default=True, compare=False)
+    is_checked_on_chain: bool = field(default=True, compare=False)
     """False if only this node rejects the delivery, so that a third party could still deliver the result."""
 
 
@@ -138,7 +138,7 @@ class Deliveries(Protocol):
         """Return the execution's 1-based number. Raises `ChainError(UNKNOWN_EXECUTION)` for an unknown ID."""
         ...
 
-    async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
+    async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         ...
 

@@ -16,17 +16,17 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address
 if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
-RESULT_CONSUMER = keccak(
+RESULT_CONSUMER_INTERFACE_ID = keccak(
     b"onResult((bytes32,uint64,bytes32,address,string,uint32,address,uint64,uint32,uint64,bytes,bytes))"
 )[:SELECTOR_BYTES]
 """The ERC-165 interface ID of `IResultConsumer`, which equals the selector of its only function."""
-REMEDY = (
+UNPROTECTED_CONSUMER_WARNING = (
     "third parties can deliver results to this consumer, because `chain.deliveries` points to an older contract. "
     "Migrate to a new contract: docs/contracts.md#deliveries"
 )
 
 
-async def judges_for_receivers(chain: "EvmChain", deliveries: Address) -> bool:
+async def protects_cre_consumers(chain: "EvmChain", deliveries: Address) -> bool:
     """Return True if the contract protects CRE consumers from third-party and stale results.
 
     Older releases do not, and are recognized by their lack of the `namedAt` view.
@@ -38,11 +38,11 @@ async def judges_for_receivers(chain: "EvmChain", deliveries: Address) -> bool:
     return True
 
 
-async def is_receiver(chain: "EvmChain", consumer: Address) -> bool:
+async def is_cre_receiver(chain: "EvmChain", consumer: Address) -> bool:
     """Return True if the consumer is a Chainlink CRE receiver. Return False if the address has no contract."""
     try:
         (is_result_consumer,) = await chain.view(
-            load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER
+            load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER_INTERFACE_ID
         )
     except RevertedError:
         return False

@@ -31,7 +31,7 @@ async def reports_for(
     return found
 
 
-async def name_remote_consumers(
+async def set_remote_consumers(
     sender: TransactionSender,
     reports: EvmReports | None,
     workflow_id: WorkflowId,
@@ -49,7 +49,7 @@ async def name_remote_consumers(
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = {
-            consumer.chain_id: _settled(consumer, reports.chain.chain_id)
+            consumer.chain_id: _with_default_confirmations(consumer, reports.chain.chain_id)
             for consumer in definition.phases[index].remote_consumers
         }
         for destination in sorted(
@@ -57,12 +57,12 @@ async def name_remote_consumers(
         ):
             chain_id = ChainId(destination)
             if await reports.consumer_of(workflow_id, index, chain_id) != wanted.get(chain_id):
-                call = reports.naming(workflow_id, index, chain_id, wanted.get(chain_id))
+                call = reports.build_set_consumer_call(workflow_id, index, chain_id, wanted.get(chain_id))
                 gas_used += (await sender.send(call)).gas_used
     return gas_used
 
 
-def _settled(consumer: Consumer, source_chain: ChainId) -> Consumer:
+def _with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
     """Apply the default for `confirmations`: finality, except on a local chain, which may mine only on demand."""
     if consumer.confirmations is not None:
         return consumer

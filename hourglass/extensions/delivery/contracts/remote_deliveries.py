@@ -14,14 +14,14 @@ from hourglass.chain.endpoints.advice import AdvisedRequests, advised
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
-from hourglass.extensions.delivery.contracts.recent_views import RecentViews
+from hourglass.extensions.delivery.contracts.recent_views import ViewCache
 from hourglass.extensions.delivery.contracts.reports_port import (
+    ConsumerRegistration,
     DeliverReport,
-    NamedConsumer,
+    RemoteDeliveriesConfig,
     RemoteLimits,
-    RemoteTerms,
 )
-from hourglass.extensions.delivery.contracts.simulation import gas_to_deliver
+from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     Address,
@@ -34,7 +34,7 @@ from hourglass.workflow.identifiers import (
 )
 
 WORD_BITS = 256
-TERMS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold")
+CONFIG_VIEWS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold")
 
 
 @dataclass(slots=True)
@@ -42,41 +42,41 @@ class EvmRemoteDeliveries(DeployedContract):
     """Implements `port.RemoteDeliveries`. Construction sends no request, because the destination chain may be down."""
 
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
-    _terms: RemoteTerms | None = field(default=None, init=False)
-    _recent: RecentViews = field(default_factory=RecentViews, init=False)
+    _terms: RemoteDeliveriesConfig | None = field(default=None, init=False)
+    _recent: ViewCache = field(default_factory=ViewCache, init=False)
 
     @property
     def chain_id(self) -> ChainId:
         """The ID of the destination chain."""
         return self.chain.chain_id
 
-    async def terms(self) -> RemoteTerms:
+    async def terms(self) -> RemoteDeliveriesConfig:
         """Return the contract's immutable configuration, which is cached after the first read.
 
         Raises `ChainError(WRONG_CHAIN | CONTRACT_MISSING)` if the RPC endpoint or the address is wrong.
         """
         if self._terms is None:
-            with self._named():
+            with self._label_errors_with_chain():
                 await self.chain.check_id()
                 source_chain, reports, verifier, avs, number, threshold = [
-                    await self.read_one(view) for view in TERMS
+                    await self.read_one(view) for view in CONFIG_VIEWS
                 ]
-                limits = await self._limits()
-            self._terms = RemoteTerms(
+                limits = await self._read_limits()
+            self._terms = RemoteDeliveriesConfig(
                 source_chain, reports, verifier, OperatorSetId(avs, number), threshold, limits
             )
         return self._terms
 
-    async def _limits(self) -> RemoteLimits | None:
+    async def _read_limits(self) -> RemoteLimits | None:
         try:
             return RemoteLimits(await self.read_one("minStake"), await self.read_one("maxTableAge"))
         except RevertedError:
             return None
 
-    async def newest_table(self) -> ReferenceTimestamp:
+    async def latest_table_timestamp(self) -> ReferenceTimestamp:
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
         terms = await self.terms()
-        with self._named():
+        with self._label_errors_with_chain():
             (latest_timestamp,) = await self.chain.view(
                 load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", terms.operator_set
             )
@@ -90,7 +90,7 @@ class EvmRemoteDeliveries(DeployedContract):
         workflow_id: WorkflowId,
         phase_index: PhaseIndex,
         number: int,
-        named: NamedConsumer | None = None,
+        named: ConsumerRegistration | None = None,
     ) -> bool:
         """Return True if the result was delivered. With `named`, also require that this consumer cannot receive it
         again.
@@ -99,7 +99,7 @@ class EvmRemoteDeliveries(DeployedContract):
         """
         word, bit = divmod(number, WORD_BITS)
         function = "deliveredAmong" if named is None else "deliveredAmongFor"
-        with self._named():
+        with self._label_errors_with_chain():
             bits = await self._recent.read_one(self, function, workflow_id, phase_index, word, *(named or ()))
         return bool(bits >> bit & 1)
 
@@ -108,8 +108,8 @@ class EvmRemoteDeliveries(DeployedContract):
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery of a report, and return the call to send or the reason why it would fail."""
         data = self.contract.call("deliver", report, certificate)
-        with self._named():
-            found = await gas_to_deliver(self.chain, self.address, data, sender)
+        with self._label_errors_with_chain():
+            found = await estimate_delivery_gas(self.chain, self.address, data, sender)
             if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:
                 # The consumer is not at fault (for example, the table was replaced or disabled), so the delivery must
                 # not be abandoned.
@@ -119,7 +119,7 @@ class EvmRemoteDeliveries(DeployedContract):
         return DeliverReport(self.address, data, min_gas=found, execution_id=execution_id)
 
     @contextmanager
-    def _named(self) -> Iterator[None]:
+    def _label_errors_with_chain(self) -> Iterator[None]:
         """Add the chain ID and its settings to errors, because a node may serve several destination chains."""
         try:
             with advised(partial(destination_advice, self.chain_id)):
@@ -130,7 +130,7 @@ class EvmRemoteDeliveries(DeployedContract):
 
 
 @asynccontextmanager
-async def open_remote(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
+async def open_remote_deliveries(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
     """Open a client for the contract at `config.state_machine`, without sending a request.
 
     CLI commands pass `monotonic=True`.

@@ -12,8 +12,8 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
-from hourglass.extensions.delivery.contracts.recent_views import RecentViews
-from hourglass.extensions.delivery.contracts.reports_port import LoggedNaming, NamedConsumer
+from hourglass.extensions.delivery.contracts.recent_views import ViewCache
+from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
@@ -25,17 +25,17 @@ from hourglass.workflow.identifiers import (
 
 
 @dataclass(slots=True)
-class EvmReports(FollowedContract[LoggedNaming]):
+class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
     """Implements the `port.Reports` protocol for a deployed contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Reports"), init=False)
-    _recent: RecentViews = field(default_factory=RecentViews, init=False)
+    _recent: ViewCache = field(default_factory=ViewCache, init=False)
 
-    def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedNaming:
+    def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedRemoteConsumerSet:
         """Decode a `ConsumerSet` log, which is the contract's only event."""
         consumer = _consumer(f["consumer"], f["gasLimit"], f["chainId"], f["confirmations"])
         event = ConsumerSet(f["workflowId"], f["phaseIndex"], consumer)
-        return LoggedNaming(*decoding.standing(log), f["chainId"], event)
+        return LoggedRemoteConsumerSet(*decoding.log_position(log), f["chainId"], event)
 
     async def consumer_of(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
@@ -45,20 +45,20 @@ class EvmReports(FollowedContract[LoggedNaming]):
         account, gas_limit, _, confirmations = found
         return _consumer(account, gas_limit, chain_id, confirmations)
 
-    async def named(
+    async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
-    ) -> NamedConsumer:
+    ) -> ConsumerRegistration:
         """Return the consumer's address and the time at which it was set. The value may be a few seconds old."""
         found = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
         account, _, named_at, _ = found
-        return NamedConsumer(account, named_at)
+        return ConsumerRegistration(account, named_at)
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """Return the ABI-decoded cross-chain report of a result for the destination chain `chain_id`."""
         result_arguments = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         return cast("Sequence[Any]", await self.read_one("reportOf", chain_id, *result_arguments))
 
-    def naming(
+    def build_set_consumer_call(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId, wanted: Consumer | None
     ) -> CallContract:
         """Build the `setConsumer` call for a destination chain. If `wanted` is None, the call removes the consumer."""
@@ -76,7 +76,7 @@ async def open_reports(chain: EvmChain, config: ChainConfig) -> EvmReports | Non
     """
     if config.reports is None:
         return None
-    return EvmReports(chain, await chain.contract_beside("Reports", config.reports))
+    return EvmReports(chain, await chain.companion_contract("Reports", config.reports))
 
 
 def _consumer(account: Address, gas_limit: int, chain_id: ChainId, confirmations: int) -> Consumer | None:

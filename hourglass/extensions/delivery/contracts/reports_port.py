@@ -27,7 +27,7 @@ from hourglass.workflow.identifiers import (
 
 
 @dataclass(frozen=True, slots=True)
-class LoggedNaming:
+class LoggedRemoteConsumerSet:
     """A `ConsumerSet` event for a destination chain, with the log's position on the source chain."""
 
     block: BlockNumber
@@ -48,7 +48,7 @@ class DeliverReport(DeliverResult):
     """The execution whose result the report carries."""
 
 
-class NamedConsumer(NamedTuple):
+class ConsumerRegistration(NamedTuple):
     """A consumer's address and the block timestamp at which the workflow's creator set the consumer."""
 
     account: Address
@@ -63,10 +63,10 @@ class RemoteLimits(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class RemoteTerms:
+class RemoteDeliveriesConfig:
     """The configuration of a `RemoteDeliveries` contract, fixed at deployment."""
 
-    home_chain: ChainId
+    source_chain: ChainId
     reports: Address
     """The address of the trusted `Reports` contract on the source chain."""
     verifier: Address
@@ -84,11 +84,11 @@ class Reports(Protocol):
         """The address of the `Reports` contract."""
         ...
 
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedNaming, ...]:
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedRemoteConsumerSet, ...]:
         """Return the `ConsumerSet` events of blocks `first` to `last`, in order."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[LoggedNaming, ...]:
+    async def events_of(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
         """Return the `ConsumerSet` events of a single block, queried by block hash."""
         ...
 
@@ -98,9 +98,9 @@ class Reports(Protocol):
         """Return the consumer on `chain_id` that currently receives the phase's results, or None."""
         ...
 
-    async def named(
+    async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
-    ) -> NamedConsumer:
+    ) -> ConsumerRegistration:
         """Return the consumer's address and the time at which it was set. The value may be a few seconds old."""
         ...
 
@@ -128,11 +128,11 @@ class RemoteDeliveries(Protocol):
         """The address of the `RemoteDeliveries` contract."""
         ...
 
-    async def terms(self) -> RemoteTerms:
+    async def terms(self) -> RemoteDeliveriesConfig:
         """Return the contract's immutable configuration, which is cached after the first read."""
         ...
 
-    async def newest_table(self) -> ReferenceTimestamp:
+    async def latest_table_timestamp(self) -> ReferenceTimestamp:
         """Return the reference timestamp of the operator table that the contract currently verifies against.
 
         Raises `ChainError(TABLE_UNAVAILABLE)` if the destination chain has no table yet.
@@ -144,7 +144,7 @@ class RemoteDeliveries(Protocol):
         workflow_id: WorkflowId,
         phase_index: PhaseIndex,
         number: int,
-        named: NamedConsumer | None = None,
+        named: ConsumerRegistration | None = None,
     ) -> bool:
         """Return True if the phase's result in the execution with this number was delivered.
 
@@ -163,7 +163,7 @@ class RemoteDeliveries(Protocol):
         ...
 
 
-async def is_settled(
+async def is_delivery_complete(
     reports: Reports, remote: RemoteDeliveries, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int
 ) -> bool:
     """Return True if the result was delivered and the current consumer cannot receive it again. Raises `ChainError`."""
@@ -171,5 +171,5 @@ async def is_settled(
         return False
     if (await remote.terms()).limits is None:
         return True
-    named = await reports.named(workflow_id, phase_index, remote.chain_id)
+    named = await reports.consumer_registration(workflow_id, phase_index, remote.chain_id)
     return await remote.is_delivered(workflow_id, phase_index, number, named)

@@ -6,7 +6,7 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.consumer_errors import refusal_of
+from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
 
-async def gas_to_deliver(
+async def estimate_delivery_gas(
     chain: "EvmChain", to: Address, data: bytes, sender: Address, after_pool: bool = False
 ) -> int | DeliveryRefusal:
     """Return the gas limit that the delivery needs, or the reason why it would revert. Raises `ChainError`.
@@ -35,7 +35,7 @@ async def gas_to_deliver(
         found = await chain.rpc.request("eth_estimateGas", transaction, at)
     except RpcRefusedError as error:
         if error.is_revert:
-            return refusal_of(error.data)
+            return decode_delivery_revert(error.data)
         detail = f"{masked(chain.rpc.url)} on eth_estimateGas: {error}"
         raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
     try:

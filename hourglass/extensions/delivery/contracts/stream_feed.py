@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import Answer
+from hourglass.workflow.feed_updates import TimedPrice
 from hourglass.workflow.identifiers import Address
 
 
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import Address
 class FeedState:
     """The state of a `StreamFeed` contract at one block."""
 
-    latest: Answer
+    latest: TimedPrice
     payload_hash: bytes
     """The feed accepts values only from executions whose payload has this hash."""
 
@@ -27,14 +27,14 @@ async def read_feed(chain: Chain, feed: Address) -> FeedState:
     contract, head = load_contract("StreamFeed"), await chain.head()
     views = "latestAnswer", "latestRound", "payloadHash"
     try:
-        raw = await all_of(chain.call_at(feed, contract.call(view), head) for view in views)
-        (price,), (time,), (payload_hash,) = map(contract.answer, views, raw)
+        raw = await gather_or_cancel(chain.call_at(feed, contract.call(view), head) for view in views)
+        (price,), (time,), (payload_hash,) = map(contract.decode_result, views, raw)
     except (RevertedError, ValueError) as error:
         detail = f"Chain {chain.chain_id} has no StreamFeed at {feed}."
         raise ChainError(Reason.CONTRACT_MISSING, detail) from error
-    return FeedState(Answer(price, time), payload_hash)
+    return FeedState(TimedPrice(price, time), payload_hash)
 
 
-def updating(feed: Address, proof: StreamProof) -> CallContract:
+def build_update_call(feed: Address, proof: StreamProof) -> CallContract:
     """Build the `StreamFeed.update` call that submits a certified value."""
     return CallContract(feed, load_contract("StreamFeed").call("update", proof.encode()))

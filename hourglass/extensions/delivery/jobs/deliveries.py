@@ -12,12 +12,19 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import DELIVERY, MOST_PAID_FOR_STRANGERS, OVER, Waits, WorkState, insist
+from aggregator.leader_rotation import (
+    DELIVERY_RETRY_POLICY,
+    MAX_UNSPONSORED_REVERTS,
+    TERMINAL_STATES,
+    RetryPolicy,
+    WorkState,
+    retry_forever,
+)
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
-from hourglass.chain.block_time import REWIND, Span
+from hourglass.chain.block_time import MAX_REWIND_SPAN, Span
 from hourglass.chain.calls import SubmitPhaseResult
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
@@ -26,251 +33,269 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliverResult,
     DeliveryRefusal,
     LoggedDeliveryEvent,
-    Refused,
+    RefusalOutcome,
 )
-from hourglass.extensions.delivery.contracts.receivers import REMEDY
-from hourglass.extensions.delivery.jobs.pending_results import OwedResult, OwedResults, Place
+from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
+from hourglass.extensions.delivery.jobs.pending_results import (
+    PendingDeliveries,
+    PendingDelivery,
+    WorkflowPhase,
+)
 from hourglass.reasons import Reason
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
-OWNERS_AGAIN_S = 60.0
+SPONSORSHIP_RETRY_S = 60.0
 """Retry delay after a failure to read which initiators are sponsored. Sponsorship only affects delivery order."""
-POOL_LOOKS, POOL_LOOK_S = 12, 0.25
+MEMPOOL_POLLS, MEMPOOL_POLL_INTERVAL_S = 12, 0.25
 """Number and interval (seconds) of simulations while waiting for a result to reach the endpoint's mempool."""
-LATEST = Span(1_000, 1_000)
+INITIAL_BACKFILL = Span(1_000, 1_000)
 """History to backfill before the first delivery. Most deliveries that are pending at startup are recent."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(eq=False, kw_only=True)
-class DeliveryWork(Work[OwedResult]):
+class DeliveryWork(Work[PendingDelivery]):
     """Delivers pending results on one chain. Must only be used from the event loop."""
 
-    at_once = 32
-    for_creators = 24
+    max_concurrency = 32
+    reserved_for_sponsored = 24
 
     name: str = "deliveries"
     deliveries: Deliveries
     send: SendCall
-    waits: Waits = DELIVERY
+    waits: RetryPolicy = DELIVERY_RETRY_POLICY
     delivered: Callable[[ExecutionId], None] = lambda _: None
     """Callback invoked with the execution ID when a consumer processes a result, whichever node delivered it."""
-    read_again: Callable[[], None] = lambda: None
+    request_rescan: Callable[[], None] = lambda: None
     """Callback that triggers a rescan of the chain's history after missed events are detected."""
     is_stream: Callable[[WorkflowId, PhaseIndex], Awaitable[bool]] | None = None
     """Returns True for a stream phase, whose feed receives values (`stream_feeds.py`) instead of the phase's result.
 
     None means that no phase is a stream.
     """
-    owed: OwedResults = field(default_factory=OwedResults)
+    pending: PendingDeliveries = field(default_factory=PendingDeliveries)
     given_up: int = 0
     """The number of deliveries abandoned since the node started."""
     _is_following: bool = False
     """True once the job has caught up with the head block."""
-    _has_read_latest: bool = False
+    _has_recent_history: bool = False
     """True once recent history is backfilled. Deliveries wait for the backfill, to keep a workflow's results in order.
     """
-    _unprotected: set[Place] = field(default_factory=set)
+    _unprotected: set[WorkflowPhase] = field(default_factory=set)
     """Phases for which the job has already logged that third parties can deliver to the consumer."""
-    _latest: dict[Place, asyncio.Event] = field(default_factory=dict)
+    _last_simulation: dict[WorkflowPhase, asyncio.Event] = field(default_factory=dict)
     """For each phase, an event that is set when its most recently scheduled delivery has been simulated."""
-    _order: dict[OwedResult, tuple[asyncio.Event | None, asyncio.Event]] = field(default_factory=dict)
+    _simulation_order: dict[PendingDelivery, tuple[asyncio.Event | None, asyncio.Event]] = field(
+        default_factory=dict
+    )
     """For each in-flight delivery, the "simulated" events of the preceding delivery and of the delivery itself."""
-    _unknown: asyncio.Event = field(default_factory=asyncio.Event)
+    _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a result may need data that events do not provide and that must be read from the contracts."""
 
     # ── Tracking pending deliveries ───────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
         """Discard all state and start following events from block `first`."""
-        self.owed = OwedResults(first, self.waits)
-        self._is_following = self._has_read_latest = False
+        self.pending = PendingDeliveries(first, self.waits)
+        self._is_following = self._has_recent_history = False
 
     def add(self, logged: Any) -> None:
         """Apply a new chain event to the set of pending deliveries."""
         if isinstance(logged, LoggedEvent | LoggedDeliveryEvent):
-            self.owed.add(logged.block, logged.event, self.now)
+            self.pending.add(logged.block, logged.event, self.now)
             if isinstance(logged.event, Delivered) and self._is_following:
                 self.delivered(logged.event.execution_id)
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply a batch of backfilled historical events."""
         events = [
             (logged.block, logged.event)
             for logged in earlier.events
             if isinstance(logged, LoggedEvent | LoggedDeliveryEvent)
         ]
-        self.owed.add_earlier(events, self.now, earlier.is_last)
-        if earlier.is_last or self.owed.first - earlier.first >= LATEST.blocks(self.turns.pace.block_s):
-            self._has_read_latest = True
-        self._look()
+        self.pending.add_earlier(events, self.now, earlier.is_last)
+        if earlier.is_last or self.pending.first - earlier.first >= INITIAL_BACKFILL.blocks(
+            self.turns.pace.block_s
+        ):
+            self._has_recent_history = True
+        self._wake_if_pending()
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events of blocks that a reorg removed."""
-        self.owed.rewind(first_removed, self.now)
+        self.pending.rewind(first_removed, self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Wake the job on a new head block, because deliveries may have become due."""
         self._is_following = True
-        self.owed.rewind_blocks = REWIND.blocks(head.block_s)
-        self._look()
+        self.pending.rewind_blocks = MAX_REWIND_SPAN.blocks(head.block_s)
+        self._wake_if_pending()
 
-    def _look(self) -> None:
-        if not self.owed.is_idle:
-            self._unknown.set()
-            self.news.set()
+    def _wake_if_pending(self) -> None:
+        if not self.pending.is_idle:
+            self._needs_lookup.set()
+            self.wakeup.set()
 
-    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background tasks that read from the contracts the data that events do not provide."""
-        return self._learn(), self._learn_owners()
+        return self._fetch_missing_details(), self._fetch_sponsorship()
 
-    async def _learn(self) -> None:
+    async def _fetch_missing_details(self) -> None:
         """Read the missing workflow IDs, execution numbers and consumers of new results from the contracts."""
         while True:
-            await self._unknown.wait()
-            self._unknown.clear()
-            pending, contract = self.owed, self.deliveries
-            await self._learn_count()
+            await self._needs_lookup.wait()
+            self._needs_lookup.clear()
+            pending, contract = self.pending, self.deliveries
+            await self._fetch_execution_count()
             for execution in pending.unknown_executions:
-                workflow = await insist(partial(contract.workflow_of, execution), what="deliveries")
+                workflow = await retry_forever(partial(contract.workflow_of, execution), what="deliveries")
                 if workflow is not None:
-                    number = await insist(partial(contract.number_of, execution), what="deliveries")
-                    pending.know_execution(execution, workflow, number)
-            for phase_key in pending.unknown_places:
-                consumer = await insist(partial(contract.consumer_of, *phase_key), what="deliveries")
-                pending.know_consumer(phase_key, consumer)
-            self.news.set()
+                    number = await retry_forever(partial(contract.number_of, execution), what="deliveries")
+                    pending.record_execution(execution, workflow, number)
+            for phase_key in pending.phases_with_unknown_consumer:
+                consumer = await retry_forever(partial(contract.consumer_of, *phase_key), what="deliveries")
+                pending.record_consumer(phase_key, consumer)
+            self.wakeup.set()
 
-    async def _learn_count(self) -> None:
-        pending = self.owed
+    async def _fetch_execution_count(self) -> None:
+        pending = self.pending
         if pending.started_before is None:
             read = partial(self.deliveries.executions_before, pending.first)
-            pending.know_count(await insist(read, what="deliveries"))
+            pending.set_execution_count(await retry_forever(read, what="deliveries"))
 
-    async def _learn_owners(self) -> None:
+    async def _fetch_sponsorship(self) -> None:
         while True:
-            await self.news.wait()
+            await self.wakeup.wait()
             try:
-                for workflow, initiator in self.owed.unknown_starts:
-                    is_sponsored = await self.deliveries.is_own_start(workflow, initiator)
-                    self.owed.owners.learn((workflow, initiator), is_sponsored)
+                for workflow, initiator in self.pending.unknown_initiators:
+                    is_sponsored = await self.deliveries.is_sponsored_initiator(workflow, initiator)
+                    self.pending.sponsorship.record_sponsorship((workflow, initiator), is_sponsored)
             except Exception as error:
                 log.warning("it is unknown whose executions results come from", error=str(error))
-                await asyncio.sleep(OWNERS_AGAIN_S)
+                await asyncio.sleep(SPONSORSHIP_RETRY_S)
             await asyncio.sleep(1.0)
 
     # ── Sending deliveries ────────────────────────────────────────────────────────────────────────────
 
-    def due(self) -> Iterable[OwedResult]:
+    def due(self) -> Iterable[PendingDelivery]:
         """Return the pending deliveries in the order in which their phases completed."""
-        return self.owed.open() if self._has_read_latest else ()
+        return self.pending.undelivered() if self._has_recent_history else ()
 
-    def ready_at(self, delivery: OwedResult) -> float:
+    def ready_at(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery, or infinity if it should not be sent.
 
         All executions of a workflow share one leader rotation. With different leaders, a later result could arrive
         first, and many consumers would then reject the earlier result.
         """
-        if delivery.progress.state in OVER or self.owed.consumer_of(*delivery.place) is None:
-            return float("inf")
         if (
-            self.is_strangers(delivery)
-            and self.owed.owners.reverts(delivery.place) >= MOST_PAID_FOR_STRANGERS
+            delivery.progress.state in TERMINAL_STATES
+            or self.pending.consumer_of(*delivery.workflow_phase) is None
         ):
             return float("inf")
-        return self.turns.begins_at(
+        if (
+            self.is_unsponsored(delivery)
+            and self.pending.sponsorship.revert_count(delivery.workflow_phase) >= MAX_UNSPONSORED_REVERTS
+        ):
+            return float("inf")
+        return self.turns.turn_starts_at(
             delivery.progress, ExecutionId(delivery.workflow_id), delivery.arguments.phase_index
         )
 
-    def group_of(self, delivery: OwedResult) -> Hashable:
+    def group_of(self, delivery: PendingDelivery) -> Hashable:
         """Group by workflow and phase, so that one workflow cannot starve another."""
-        return delivery.place
+        return delivery.workflow_phase
 
-    def is_strangers(self, delivery: OwedResult) -> bool:
+    def is_unsponsored(self, delivery: PendingDelivery) -> bool:
         """Return True if the result comes from an unsponsored (third-party) execution."""
-        return self.owed.owners.is_strangers(delivery.start)
+        return self.pending.sponsorship.is_unsponsored(delivery.start)
 
-    def chosen(self, delivery: OwedResult) -> None:
+    def on_scheduled(self, delivery: PendingDelivery) -> None:
         """Queue the delivery behind the previous one for the same consumer.
 
         A consumer's deliveries are simulated and sent in order, without waiting for the previous one to be mined.
         """
-        self._order[delivery] = self._latest.get(delivery.place), asyncio.Event()
-        self._latest[delivery.place] = self._order[delivery][1]
+        self._simulation_order[delivery] = self._last_simulation.get(delivery.workflow_phase), asyncio.Event()
+        self._last_simulation[delivery.workflow_phase] = self._simulation_order[delivery][1]
 
-    async def do(self, delivery: OwedResult) -> None:
+    async def do(self, delivery: PendingDelivery) -> None:
         """Simulate the delivery and send it if the simulation succeeds."""
-        before, simulated = self._order.pop(delivery)
+        before, simulated = self._simulation_order.pop(delivery)
         try:
             if before is not None:
                 await before.wait()
             prepared = await self._prepare(delivery)
         finally:
             simulated.set()
-            if self._latest.get(delivery.place) is simulated:
-                del self._latest[delivery.place]
-        if not prepared.is_judged:
-            prepared = self._judged(delivery, prepared)
+            if self._last_simulation.get(delivery.workflow_phase) is simulated:
+                del self._last_simulation[delivery.workflow_phase]
+        if not prepared.is_checked_on_chain:
+            prepared = self._reject_if_stale(delivery, prepared)
         if isinstance(prepared, DeliveryRefusal):
-            self._refused(delivery, prepared)
+            self._handle_refusal(delivery, prepared)
             return
         if self.stopping.is_set():
             return
         try:
             receipt = await self.send(prepared)
         except RevertedError as error:
-            await self._explain(delivery, error)
+            await self._diagnose_revert(delivery, error)
             return
-        self._took(delivery)
-        log.info("delivered", gas_used=receipt.gas_used, **self.named(delivery))
+        self._mark_delivered(delivery)
+        log.info("delivered", gas_used=receipt.gas_used, **self.log_fields(delivery))
 
-    async def _prepare(self, delivery: OwedResult) -> DeliverResult | DeliveryRefusal:
-        if self.is_stream is not None and await self.is_stream(*delivery.place):
+    async def _prepare(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
+        if self.is_stream is not None and await self.is_stream(*delivery.workflow_phase):
             return DeliveryRefusal(
-                Refused.DECLINED,
+                RefusalOutcome.DECLINED,
                 "a stream phase delivers its values to a feed, so its final result is not delivered",
             )
         return await self.deliveries.prepare(delivery.arguments, self.turns.me)
 
-    async def deliver_with(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
+    async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
         """Send the delivery directly after the transaction that submits its result, so that both land in one block.
 
         If this fails, the result is delivered in the normal way after it is mined.
         """
-        await self._learn_count()
-        arguments = self.owed.expected((submitted.execution_id, submitted.phase_index), submitted.result)
+        await self._fetch_execution_count()
+        arguments = self.pending.same_block_delivery(
+            (submitted.execution_id, submitted.phase_index), submitted.result
+        )
         if arguments is None:
             return
         try:
-            for _ in range(POOL_LOOKS):
+            for _ in range(MEMPOOL_POLLS):
                 prepared = await self.deliveries.prepare(arguments, self.turns.me, after_pool=True)
-                if isinstance(prepared, DeliverResult) and prepared.is_judged:
+                if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
                     await send(prepared)
                     return
-                await asyncio.sleep(POOL_LOOK_S)
+                await asyncio.sleep(MEMPOOL_POLL_INTERVAL_S)
         except ChainError as error:
             if isinstance(error, RevertedError) and error.was_mined and arguments.workflow_id is not None:
-                self.owed.only_mined.add((arguments.workflow_id, arguments.phase_index))
+                self.pending.same_block_disabled.add((arguments.workflow_id, arguments.phase_index))
 
-    def _judged(
-        self, delivery: OwedResult, prepared: DeliverResult | DeliveryRefusal
+    def _reject_if_stale(
+        self, delivery: PendingDelivery, prepared: DeliverResult | DeliveryRefusal
     ) -> DeliverResult | DeliveryRefusal:
         """Reject a stale result on behalf of a consumer that cannot detect it, and warn once about that consumer."""
-        if delivery.place not in self._unprotected:
-            self._unprotected.add(delivery.place)
-            consumer = self.owed.consumer_of(*delivery.place)
+        if delivery.workflow_phase not in self._unprotected:
+            self._unprotected.add(delivery.workflow_phase)
+            consumer = self.pending.consumer_of(*delivery.workflow_phase)
             named = {"consumer": "" if consumer is None else str(consumer.account)}
-            log.warning("a consumer obeys strangers", detail=REMEDY, **named, **self.named(delivery))
-        latest = self.owed.later_than(delivery)
+            log.warning(
+                "a consumer obeys strangers",
+                detail=UNPROTECTED_CONSUMER_WARNING,
+                **named,
+                **self.log_fields(delivery),
+            )
+        latest = self.pending.superseding_execution(delivery)
         if latest is None:
             return prepared
         return DeliveryRefusal(
-            Refused.DECLINED, f"the consumer already has the result of a later execution: {latest}"
+            RefusalOutcome.DECLINED, f"the consumer already has the result of a later execution: {latest}"
         )
 
-    async def _explain(self, delivery: OwedResult, error: RevertedError) -> None:
+    async def _diagnose_revert(self, delivery: PendingDelivery, error: RevertedError) -> None:
         """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
             raise ChainError(error.reason, "Another account's transaction is already pending.") from error
@@ -279,34 +304,36 @@ class DeliveryWork(Work[OwedResult]):
         )
         if not isinstance(found, DeliveryRefusal):
             found = DeliveryRefusal(
-                Refused.TRY_AGAIN, "the delivery succeeds in simulation but reverts when sent"
+                RefusalOutcome.TRY_AGAIN, "the delivery succeeds in simulation but reverts when sent"
             )
-        self._refused(delivery, found, is_paid=True)
+        self._handle_refusal(delivery, found, is_paid=True)
 
-    def _took(self, delivery: OwedResult) -> None:
+    def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whichever node delivered it."""
-        self.owed.acted(delivery)
-        delivery.progress.done(self.now)
+        self.pending.mark_processed(delivery)
+        delivery.progress.mark_done(self.now)
 
-    def _refused(self, delivery: OwedResult, refusal: DeliveryRefusal, is_paid: bool = False) -> None:
-        if refusal.leads_to is Refused.DELIVERED:
-            self._took(delivery)
+    def _handle_refusal(
+        self, delivery: PendingDelivery, refusal: DeliveryRefusal, is_paid: bool = False
+    ) -> None:
+        if refusal.outcome is RefusalOutcome.DELIVERED:
+            self._mark_delivered(delivery)
             return
-        if refusal.leads_to is Refused.MISCOUNTED:
-            self.read_again()
+        if refusal.outcome is RefusalOutcome.MISCOUNTED:
+            self.request_rescan()
             raise ChainError(Reason.UNKNOWN_EXECUTION, refusal.error)
-        progress, is_unsponsored = delivery.progress, self.is_strangers(delivery)
+        progress, is_unsponsored = delivery.progress, self.is_unsponsored(delivery)
         before = progress.state, progress.error
-        if refusal.leads_to is Refused.TRY_AGAIN:
+        if refusal.outcome is RefusalOutcome.TRY_AGAIN:
             if is_unsponsored:
-                progress.waits = replace(self.waits, most_paid=MOST_PAID_FOR_STRANGERS)
-            progress.refused(self.now, refusal.error, is_paid)
+                progress.policy = replace(self.waits, max_paid_attempts=MAX_UNSPONSORED_REVERTS)
+            progress.record_rejection(self.now, refusal.error, is_paid)
         else:
-            is_declined = refusal.leads_to is Refused.DECLINED
+            is_declined = refusal.outcome is RefusalOutcome.DECLINED
             progress.end(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
         if is_unsponsored:
             if is_paid:
-                self.owed.owners.reverted(delivery.place)
+                self.pending.sponsorship.record_revert(delivery.workflow_phase)
             if progress.state is WorkState.GIVEN_UP:
                 # Any third party can produce a result that no consumer accepts, so this does not count as an abandoned
                 # delivery.
@@ -319,9 +346,9 @@ class DeliveryWork(Work[OwedResult]):
             WorkState.GIVEN_UP: "a delivery is given up",
             WorkState.DECLINED: "the consumer does not need this result",
         }.get(progress.state, "a delivery is tried again later")
-        self.tell(delivery, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
+        self.log_event(delivery, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
 
-    def named(self, delivery: OwedResult) -> dict[str, object]:
+    def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
         """Return the log fields that identify the delivery."""
         return {"execution": delivery.arguments.execution_id.hex(), "phase": delivery.arguments.phase_index}
 
@@ -338,9 +365,9 @@ class DeliveryWork(Work[OwedResult]):
                 "error": delivery.progress.error,
                 "next_try_in_s": (
                     None
-                    if delivery.delivered is not None or delivery.progress.state in OVER
+                    if delivery.delivered is not None or delivery.progress.state in TERMINAL_STATES
                     else round(max(0.0, delivery.progress.next_try - self.now))
                 ),
             }
-            for delivery in self.owed.of_execution(execution_id)
+            for delivery in self.pending.of_execution(execution_id)
         ]

@@ -12,7 +12,13 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from aggregator.leader_rotation import DELIVERY, OVER, Progress, Waits, WorkState
+from aggregator.leader_rotation import (
+    DELIVERY_RETRY_POLICY,
+    TERMINAL_STATES,
+    RetryPolicy,
+    RetryState,
+    WorkState,
+)
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import (
@@ -27,75 +33,75 @@ from hourglass.workflow.events import (
 from hourglass.workflow.history import RewindError
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
-Start = tuple[WorkflowId, Address]
+WorkflowInitiator = tuple[WorkflowId, Address]
 """A workflow ID and the account that started an execution of that workflow."""
-Place = tuple[WorkflowId, PhaseIndex]
+WorkflowPhase = tuple[WorkflowId, PhaseIndex]
 
 
 @dataclass(slots=True)
-class ExecutionOwners:
+class SponsorshipCache:
     """Caches which initiators a workflow's creator sponsors, and counts reverted third-party deliveries."""
 
-    _own: dict[Start, bool] = field(default_factory=dict)
-    _reverted: Counter[Place] = field(default_factory=Counter)
+    _is_sponsored: dict[WorkflowInitiator, bool] = field(default_factory=dict)
+    _reverted: Counter[WorkflowPhase] = field(default_factory=Counter)
     """For each phase, the number of third-party deliveries that reverted on chain after a successful simulation."""
 
-    def knows(self, start: Start) -> bool:
+    def is_known(self, start: WorkflowInitiator) -> bool:
         """Return True if the initiator's sponsorship has been recorded."""
-        return start in self._own
+        return start in self._is_sponsored
 
-    def learn(self, start: Start, is_own: bool) -> None:
+    def record_sponsorship(self, start: WorkflowInitiator, is_own: bool) -> None:
         """Record whether the workflow's creator sponsors this initiator."""
-        self._own[start] = is_own
+        self._is_sponsored[start] = is_own
 
-    def is_strangers(self, start: Start | None) -> bool:
+    def is_unsponsored(self, start: WorkflowInitiator | None) -> bool:
         """Return True if the initiator is known to be unsponsored.
 
         Unknown initiators count as sponsored, so that the creator's own results stay in order.
         """
-        return start is not None and not self._own.get(start, True)
+        return start is not None and not self._is_sponsored.get(start, True)
 
-    def took(self, start: Start | None, place: Place) -> None:
+    def record_delivery(self, start: WorkflowInitiator | None, place: WorkflowPhase) -> None:
         """Handle a successful delivery. If it was a third party's, forget the cached sponsorship, which may have
         changed.
         """
-        if start is not None and self.is_strangers(start):
-            del self._own[start]
+        if start is not None and self.is_unsponsored(start):
+            del self._is_sponsored[start]
             del self._reverted[place]
 
-    def reverted(self, place: Place) -> None:
+    def record_revert(self, place: WorkflowPhase) -> None:
         """Record that a third-party delivery reverted and wasted gas."""
         self._reverted[place] += 1
 
-    def reverts(self, place: Place) -> int:
+    def revert_count(self, place: WorkflowPhase) -> int:
         """Return the number of reverted third-party deliveries since the consumer last accepted one."""
         return self._reverted[place]
 
 
-MAX_GIVEN_UP = 1_000
+MAX_ABANDONED = 1_000
 """Maximum number of abandoned deliveries kept in memory. `hourglass workflow deliver` can still send any result."""
-SINCE_EVER = BlockNumber(-1)
+UNKNOWN_BLOCK = BlockNumber(-1)
 """Placeholder block number for a consumer or execution that was read from a view rather than from an event."""
 
-Key = tuple[ExecutionId, PhaseIndex]
+ResultKey = tuple[ExecutionId, PhaseIndex]
 Event = WorkflowEvent | ConsumerSet | Delivered
 
 
 @dataclass(slots=True, eq=False)
-class OwedResult:
+class PendingDelivery:
     """A certified result that must be delivered to its phase's consumer contract."""
 
     arguments: DeliveryArguments
     workflow_id: WorkflowId
     completed: BlockNumber
-    progress: Progress
-    start: Start | None = None
+    progress: RetryState
+    start: WorkflowInitiator | None = None
     """The workflow and initiator of the execution, or None if no event has provided the initiator."""
     delivered: BlockNumber | None = None
     """The block of the `Delivered` event, or None while the delivery is pending."""
 
     @property
-    def place(self) -> Place:
+    def workflow_phase(self) -> WorkflowPhase:
         """The workflow ID and phase index, which together identify the consumer."""
         return self.workflow_id, self.arguments.phase_index
 
@@ -125,20 +131,20 @@ class _Completed:
 
 
 @dataclass(slots=True)
-class OwedResults:
+class PendingDeliveries:
     """The pending deliveries of one chain. Times are seconds on a monotonic clock."""
 
     first: BlockNumber = BlockNumber(0)
     """The first block whose events are followed live. Earlier blocks are backfilled."""
-    waits: Waits = DELIVERY
+    waits: RetryPolicy = DELIVERY_RETRY_POLICY
     started_before: int | None = None
     """The number of executions started before block `first`, or None until it has been read from the contract."""
-    is_whole: bool = False
+    is_backfill_complete: bool = False
     """True once the backfill has provided all relevant historical events."""
-    owed: OrderedDict[Key, OwedResult] = field(default_factory=OrderedDict)
+    deliveries: OrderedDict[ResultKey, PendingDelivery] = field(default_factory=OrderedDict)
     """Deliveries in completion order. A delivered entry is kept until a reorg can no longer undo it."""
-    owners: ExecutionOwners = field(default_factory=ExecutionOwners)
-    only_mined: set[Place] = field(default_factory=set)
+    sponsorship: SponsorshipCache = field(default_factory=SponsorshipCache)
+    same_block_disabled: set[WorkflowPhase] = field(default_factory=set)
     """Phases whose results are delivered only after they are mined, because a same-block delivery reverted."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
@@ -148,14 +154,14 @@ class OwedResults:
     """Executions that are running or have ended recently."""
     _ended: dict[ExecutionId, BlockNumber] = field(default_factory=dict)
     """End blocks of recently ended executions, and of all executions whose start event has not been seen yet."""
-    _consumers: dict[Place, list[tuple[BlockNumber, Consumer | None]]] = field(default_factory=dict)
+    _consumers: dict[WorkflowPhase, list[tuple[BlockNumber, Consumer | None]]] = field(default_factory=dict)
     """The known history of each phase's consumers, oldest first."""
-    _undecided: dict[Key, _Completed] = field(default_factory=dict)
-    _delivered: dict[Key, BlockNumber] = field(default_factory=dict)
+    _undecided: dict[ResultKey, _Completed] = field(default_factory=dict)
+    _delivered: dict[ResultKey, BlockNumber] = field(default_factory=dict)
     """`Delivered` events whose result has not been seen yet or has not been classified yet."""
-    _acted_on: dict[tuple[Address, WorkflowId], int] = field(default_factory=dict)
+    _last_processed: dict[tuple[Address, WorkflowId], int] = field(default_factory=dict)
     """The number of the latest execution whose result each consumer acted on."""
-    _forgotten_through: BlockNumber = BlockNumber(-1)
+    _pruned_through: BlockNumber = BlockNumber(-1)
     _pruned_at: BlockNumber = BlockNumber(0)
 
     # ── Events ────────────────────────────────────────────────────────────────────────────────────────
@@ -169,11 +175,11 @@ class OwedResults:
             case ConsumerSet():
                 place = event.workflow_id, event.phase_index
                 self._consumers.setdefault(place, []).append((block, event.consumer))
-                for delivery in self.open():
-                    if delivery.place == place:
-                        delivery.progress.begin_again(now)
+                for delivery in self.undelivered():
+                    if delivery.workflow_phase == place:
+                        delivery.progress.reset(now)
             case _:
-                self._add_either(block, event, now)
+                self._apply_event(block, event, now)
         if block >= self._pruned_at + self.rewind_blocks:
             self._prune(block)
 
@@ -188,64 +194,67 @@ class OwedResults:
         self._earliest_number -= len(started)
         for number, (block, begun) in enumerate(started, self._earliest_number):
             self._started[begun.execution_id] = _Started(begun.workflow_id, number, block, begun.initiator)
-        consumer_history: dict[Place, list[tuple[BlockNumber, Consumer | None]]] = {}
+        consumer_history: dict[WorkflowPhase, list[tuple[BlockNumber, Consumer | None]]] = {}
         for block, event in events:
             if isinstance(event, ConsumerSet):
                 consumer_history.setdefault((event.workflow_id, event.phase_index), []).append(
                     (block, event.consumer)
                 )
         for place, earlier in consumer_history.items():
-            later = [entry for entry in self._consumers.get(place, []) if entry[0] != SINCE_EVER]
+            later = [entry for entry in self._consumers.get(place, []) if entry[0] != UNKNOWN_BLOCK]
             self._consumers[place] = earlier + later
         for block, event in events:
-            self._add_either(block, event, now)
-        self.is_whole = self.is_whole or is_last
-        self._decide()
+            self._apply_event(block, event, now)
+        self.is_backfill_complete = self.is_backfill_complete or is_last
+        self._classify_results()
         # Keep an ended execution while an earlier batch may still reveal the consumer of one of its results, and while
         # a reorg may undo its end.
         waiting = {execution_id for execution_id, _ in self._undecided}
         for _, begun in started:
-            if self._is_past(self._ended.get(begun.execution_id)) and begun.execution_id not in waiting:
+            if (
+                self._is_before_first_block(self._ended.get(begun.execution_id))
+                and begun.execution_id not in waiting
+            ):
                 del self._ended[begun.execution_id], self._started[begun.execution_id]
-        self.owed = OrderedDict(sorted(self.owed.items(), key=lambda item: item[1].completed))
+        self.deliveries = OrderedDict(sorted(self.deliveries.items(), key=lambda item: item[1].completed))
 
-    def _is_past(self, block: BlockNumber | None) -> bool:
+    def _is_before_first_block(self, block: BlockNumber | None) -> bool:
         """Return True if `block` precedes the first followed block. A reorg that deep triggers a full rescan."""
         return block is not None and block < self.first
 
-    def _add_either(self, block: BlockNumber, event: Event, now: float) -> None:
+    def _apply_event(self, block: BlockNumber, event: Event, now: float) -> None:
         """Apply an event that is handled the same way whether it is new or backfilled."""
         match event:
             case PhaseCompleted():
                 key = event.execution_id, event.phase_index
-                if self._is_past(self._delivered.get(key)):
+                if self._is_before_first_block(self._delivered.get(key)):
                     del self._delivered[key]
                 else:
                     self._undecided[key] = _Completed(block, event.result, now)
-                    self._decide_one(key)
+                    self._classify_result(key)
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
                 self._ended[event.execution_id] = block
             case Delivered():
                 key = event.execution_id, event.phase_index
                 if (started := self._started.get(event.execution_id)) is not None:
-                    self._acted(event.consumer, started.workflow_id, started.number)
-                if (found := self.owed.get(key)) is not None:
+                    self._update_last_processed(event.consumer, started.workflow_id, started.number)
+                if (found := self.deliveries.get(key)) is not None:
                     found.delivered = block
-                elif key in self._undecided and self._is_past(block):
+                elif key in self._undecided and self._is_before_first_block(block):
                     del self._undecided[key]
-                elif key in self._undecided or not self.is_whole:
+                elif key in self._undecided or not self.is_backfill_complete:
                     self._delivered[key] = block
             case _:
                 pass
 
-    def _decide(self) -> None:
+    def _classify_results(self) -> None:
         for key in tuple(self._undecided):
-            self._decide_one(key)
-        if len(self._undecided) > MAX_GIVEN_UP:
-            latest = sorted(self._undecided.items(), key=lambda item: item[1].block)[-MAX_GIVEN_UP:]
+            self._classify_result(key)
+        if len(self._undecided) > MAX_ABANDONED:
+            latest = sorted(self._undecided.items(), key=lambda item: item[1].block)[-MAX_ABANDONED:]
             self._undecided = dict(latest)
 
-    def _decide_one(self, key: Key) -> None:
+    def _classify_result(self, key: ResultKey) -> None:
         """Decide whether a completed result needs a delivery.
 
         A consumer receives only results that completed after it was set, so a new consumer is not flooded with old
@@ -261,16 +270,18 @@ class OwedResults:
                 number, workflow = self.started_before + started.number, started.workflow_id
                 arguments = DeliveryArguments(*key, number, completed.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
-                progress, delivered = Progress(completed.since, self.waits), self._delivered.get(key)
-                self.owed[key] = OwedResult(arguments, workflow, completed.block, progress, start, delivered)
-        if before or self.is_whole:
+                progress, delivered = RetryState(completed.since, self.waits), self._delivered.get(key)
+                self.deliveries[key] = PendingDelivery(
+                    arguments, workflow, completed.block, progress, start, delivered
+                )
+        if before or self.is_backfill_complete:
             del self._undecided[key]
             self._delivered.pop(key, None)
 
     @property
     def is_idle(self) -> bool:
         """True if there is nothing to deliver or look up until the next event."""
-        return not self.owed and not self._undecided
+        return not self.deliveries and not self._undecided
 
     # ── Data that must be read from the contracts ─────────────────────────────────────────────────────
 
@@ -281,7 +292,7 @@ class OwedResults:
         return tuple(dict.fromkeys(execution_id for execution_id in new if execution_id not in self._started))
 
     @property
-    def unknown_places(self) -> tuple[Place, ...]:
+    def phases_with_unknown_consumer(self) -> tuple[WorkflowPhase, ...]:
         """Phases that have a result but for which no `ConsumerSet` event has been seen."""
         started = ((self._started.get(execution), phase) for execution, phase in self._undecided)
         places = dict.fromkeys(
@@ -290,32 +301,34 @@ class OwedResults:
         return tuple(phase_key for phase_key in places if phase_key not in self._consumers)
 
     @property
-    def unknown_starts(self) -> tuple[Start, ...]:
+    def unknown_initiators(self) -> tuple[WorkflowInitiator, ...]:
         """Initiators of pending deliveries whose sponsorship is not known yet."""
-        starts = dict.fromkeys(delivery.start for delivery in self.open() if delivery.start is not None)
-        return tuple(start for start in starts if not self.owners.knows(start))
+        starts = dict.fromkeys(
+            delivery.start for delivery in self.undelivered() if delivery.start is not None
+        )
+        return tuple(start for start in starts if not self.sponsorship.is_known(start))
 
-    def know_count(self, started_before: int) -> None:
+    def set_execution_count(self, started_before: int) -> None:
         """Record the number of executions that started before the first followed block."""
         self.started_before = started_before
-        self._decide()
+        self._classify_results()
 
-    def know_execution(self, execution_id: ExecutionId, workflow_id: WorkflowId, number: int) -> None:
+    def record_execution(self, execution_id: ExecutionId, workflow_id: WorkflowId, number: int) -> None:
         """Record an execution's workflow and number, as read from the state machine. The count must already be set."""
         assert self.started_before is not None
         self._started.setdefault(
-            execution_id, _Started(workflow_id, number - self.started_before, SINCE_EVER)
+            execution_id, _Started(workflow_id, number - self.started_before, UNKNOWN_BLOCK)
         )
-        self._decide()
+        self._classify_results()
 
-    def know_consumer(self, place: Place, consumer: Consumer | None) -> None:
+    def record_consumer(self, place: WorkflowPhase, consumer: Consumer | None) -> None:
         """Record a phase's current consumer, as read from the contract, unless an event has already provided one."""
-        self._consumers.setdefault(place, [(SINCE_EVER, consumer)])
-        self._decide()
+        self._consumers.setdefault(place, [(UNKNOWN_BLOCK, consumer)])
+        self._classify_results()
 
     def rewind(self, first_removed: BlockNumber, now: float) -> None:
         """Undo all events from block `first_removed` on. Raises `RewindError` if that block has been pruned."""
-        if first_removed <= self._forgotten_through:
+        if first_removed <= self._pruned_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         kept = {
             execution_id: started
@@ -324,8 +337,9 @@ class OwedResults:
         }
         self._latest_number -= len(self._started) - len(kept)
         self._started = kept
-        self._acted_on = {
-            consumer_key: min(number, self._latest_number) for consumer_key, number in self._acted_on.items()
+        self._last_processed = {
+            consumer_key: min(number, self._latest_number)
+            for consumer_key, number in self._last_processed.items()
         }
         self._ended = {
             execution_id: block for execution_id, block in self._ended.items() if block < first_removed
@@ -336,40 +350,42 @@ class OwedResults:
         }
         for consumer_history in self._consumers.values():
             consumer_history[:] = [entry for entry in consumer_history if entry[0] < first_removed]
-        for key in [key for key, delivery in self.owed.items() if delivery.completed >= first_removed]:
-            del self.owed[key]
-        for delivery in self.owed.values():
+        for key in [key for key, delivery in self.deliveries.items() if delivery.completed >= first_removed]:
+            del self.deliveries[key]
+        for delivery in self.deliveries.values():
             is_reorged = delivery.delivered is not None and delivery.delivered >= first_removed
             if is_reorged or (delivery.delivered is None and delivery.progress.state is WorkState.SENT):
                 delivery.delivered = None
-                delivery.progress.begin_again(now)
+                delivery.progress.reset(now)
 
     def _prune(self, block: BlockNumber) -> None:
         """Drop entries that a reorg can no longer affect, and the oldest abandoned deliveries."""
         self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)
         for execution_id in [execution_id for execution_id, ended in self._ended.items() if ended < settled]:
-            if self._started.pop(execution_id, None) is not None or self.is_whole:
+            if self._started.pop(execution_id, None) is not None or self.is_backfill_complete:
                 del self._ended[execution_id]
-        undelivered = {key: delivery for key, delivery in self.owed.items() if delivery.delivered is None}
+        undelivered = {
+            key: delivery for key, delivery in self.deliveries.items() if delivery.delivered is None
+        }
         unsponsored = [
             key
             for key, delivery in undelivered.items()
-            if delivery.progress.tries and self.owners.is_strangers(delivery.start)
+            if delivery.progress.tries and self.sponsorship.is_unsponsored(delivery.start)
         ]
         seen = set(unsponsored)
         finished = [
             key
             for key, delivery in undelivered.items()
-            if delivery.progress.state in OVER and key not in seen
+            if delivery.progress.state in TERMINAL_STATES and key not in seen
         ]
-        done = [key for key, delivery in self.owed.items() if (delivery.delivered or settled) < settled]
-        for key in {*done, *finished[:-MAX_GIVEN_UP], *unsponsored[:-MAX_GIVEN_UP]}:
-            del self.owed[key]
-        self._forgotten_through = BlockNumber(settled - 1)
+        done = [key for key, delivery in self.deliveries.items() if (delivery.delivered or settled) < settled]
+        for key in {*done, *finished[:-MAX_ABANDONED], *unsponsored[:-MAX_ABANDONED]}:
+            del self.deliveries[key]
+        self._pruned_through = BlockNumber(settled - 1)
 
     # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
-    def expected(self, key: Key, result: bytes) -> DeliveryArguments | None:
+    def same_block_delivery(self, key: ResultKey, result: bytes) -> DeliveryArguments | None:
         """Return the arguments for delivering a result in the same block that submits it.
 
         Returns None if the phase has no consumer, the execution is unsponsored, an earlier result is still pending, or
@@ -379,10 +395,10 @@ class OwedResults:
         if started is None or started.initiator is None or self.started_before is None:
             return None
         place = started.workflow_id, key[1]
-        is_unsponsored = self.owners.is_strangers((started.workflow_id, started.initiator))
-        if self.consumer_of(*place) is None or is_unsponsored or place in self.only_mined:
+        is_unsponsored = self.sponsorship.is_unsponsored((started.workflow_id, started.initiator))
+        if self.consumer_of(*place) is None or is_unsponsored or place in self.same_block_disabled:
             return None
-        if any(delivery.place == place for delivery in self.open()):
+        if any(delivery.workflow_phase == place for delivery in self.undelivered()):
             return None
         return DeliveryArguments(*key, self.started_before + started.number, result, started.workflow_id)
 
@@ -391,35 +407,41 @@ class OwedResults:
         consumer_history = self._consumers.get((workflow_id, phase_index))
         return consumer_history[-1][1] if consumer_history else None
 
-    def open(self) -> Iterator[OwedResult]:
+    def undelivered(self) -> Iterator[PendingDelivery]:
         """Iterate over the deliveries that have no `Delivered` event yet."""
-        return (delivery for delivery in self.owed.values() if delivery.delivered is None)
+        return (delivery for delivery in self.deliveries.values() if delivery.delivered is None)
 
-    def acted(self, delivery: OwedResult) -> None:
+    def mark_processed(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whichever node delivered it."""
-        self.owners.took(delivery.start, delivery.place)
-        if (consumer := self.consumer_of(*delivery.place)) is not None and self.started_before is not None:
-            self._acted(
+        self.sponsorship.record_delivery(delivery.start, delivery.workflow_phase)
+        if (
+            consumer := self.consumer_of(*delivery.workflow_phase)
+        ) is not None and self.started_before is not None:
+            self._update_last_processed(
                 consumer.account, delivery.workflow_id, delivery.arguments.number - self.started_before
             )
 
-    def _acted(self, consumer: Address, workflow_id: WorkflowId, number: int) -> None:
+    def _update_last_processed(self, consumer: Address, workflow_id: WorkflowId, number: int) -> None:
         consumer_key = consumer, workflow_id
-        self._acted_on[consumer_key] = max(number, self._acted_on.get(consumer_key, number))
+        self._last_processed[consumer_key] = max(number, self._last_processed.get(consumer_key, number))
 
-    def later_than(self, delivery: OwedResult) -> int | None:
+    def superseding_execution(self, delivery: PendingDelivery) -> int | None:
         """Return the number of the latest execution that the consumer has processed, if it is later than this
         delivery's.
         """
-        consumer = self.consumer_of(*delivery.place)
-        latest = None if consumer is None else self._acted_on.get((consumer.account, delivery.workflow_id))
+        consumer = self.consumer_of(*delivery.workflow_phase)
+        latest = (
+            None if consumer is None else self._last_processed.get((consumer.account, delivery.workflow_id))
+        )
         if latest is None or self.started_before is None:
             return None
         number = self.started_before + latest
         return number if number > delivery.arguments.number else None
 
-    def of_execution(self, execution_id: ExecutionId) -> Iterator[OwedResult]:
+    def of_execution(self, execution_id: ExecutionId) -> Iterator[PendingDelivery]:
         """Iterate over the tracked deliveries of one execution."""
         return (
-            delivery for delivery in self.owed.values() if delivery.arguments.execution_id == execution_id
+            delivery
+            for delivery in self.deliveries.values()
+            if delivery.arguments.execution_id == execution_id
         )

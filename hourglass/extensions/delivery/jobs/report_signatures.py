@@ -14,29 +14,29 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from hourglass.bls.curve import Backend
 from hourglass.bus.port import Bus
 from hourglass.certificate.certification import AnyCertificate, AnyTable, BadSignatures, read_signature
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.certificate.stake_tally import Tally, TallyOutcome, without_spoilers
+from hourglass.certificate.stake_tally import Tally, TallyOutcome, exclude_faulty_signers
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, PointError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, BasisPoints, Digest, MessageHash
 from messages.subjects import subject_of
 from messages.types import Attestation, Observation, Refusal, ReportRequest
 from messages.wire import encode
 
-PATIENCE_S = 60.0
+CERTIFY_TIMEOUT_S = 60.0
 """Timeout for certifying one report. The caller retries later."""
-LATE_S = 0.5
+LATE_SIGNATURE_GRACE_S = 0.5
 """Grace period for late signatures after quorum is reached. Each non-signer adds gas to on-chain verification."""
-RAREST = 8
+MAX_BACKOFF_FACTOR = 8
 """Maximum interval between repeated requests, as a multiple of the initial interval."""
-MAX_KEPT = 256
+MAX_CACHED_CERTIFICATES = 256
 """Number of certificates cached for retries, for example when a consumer reverts or a chain is down."""
 
 log = structlog.get_logger(__name__)
@@ -51,7 +51,7 @@ class CertifiedReport:
 
 
 @dataclass(slots=True)
-class _Asked:
+class _SignatureCollection:
     """The state of signature collection for one report."""
 
     request: ReportRequest
@@ -59,12 +59,12 @@ class _Asked:
     tally: Tally
     said: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
     refusals: dict[Address, Reason] = field(default_factory=dict)
-    spoilers: set[Address] = field(default_factory=set)
+    invalid_signers: set[Address] = field(default_factory=set)
     """Operators that have already sent an invalid signature for this report."""
-    news: asyncio.Event = field(default_factory=asyncio.Event)
-    over: asyncio.Event = field(default_factory=asyncio.Event)
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
+    finished: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def missing(self) -> tuple[Address, ...]:
+    def missing_signers(self) -> tuple[Address, ...]:
         """Return the operators that have not sent a signature."""
         return tuple(
             operator.address
@@ -72,7 +72,7 @@ class _Asked:
             if operator.address not in self.tally.answered
         )
 
-    def attested(self, message: Attestation) -> Reason | None:
+    def add_attestation(self, message: Attestation) -> Reason | None:
         """Add the signature to the tally. Return the rejection reason, or None."""
         slot = message.slot
         if slot.round or message.operator_set != self.request.operator_set:
@@ -93,15 +93,15 @@ class _Asked:
         if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
             self.said[digest] = signed_hash, message.result
             self.refusals.pop(message.operator, None)
-            self.news.set()
+            self.wakeup.set()
         return None
 
-    def refused(self, message: Refusal) -> None:
+    def add_refusal(self, message: Refusal) -> None:
         """Record the reason code of an operator's refusal to sign."""
         if self.table.index_of(message.operator) is not None:
             self.refusals[message.operator] = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
 
-    def standing(self) -> str:
+    def describe_progress(self) -> str:
         """Describe the share of stake that has signed, and the refusals, for use in an error message."""
         total = self.table.total_weights[0]
         signed = max((self.tally.stake_of(digest)[0] for digest in self.said), default=0)
@@ -119,32 +119,32 @@ class ReportSignatures:
 
     bus: Bus
     backend: Backend
-    checks: SharedChecks
-    pace: Callable[[], Pace]
-    _asked: dict[ObservationSlot, _Asked] = field(default_factory=dict)
-    _made: BoundedCache[ObservationSlot, CertifiedReport] = field(
-        default_factory=lambda: BoundedCache(MAX_KEPT)
+    checks: BatchVerifier
+    pace: Callable[[], TimingConfig]
+    _collections: dict[ObservationSlot, _SignatureCollection] = field(default_factory=dict)
+    _certificates: BoundedCache[ObservationSlot, CertifiedReport] = field(
+        default_factory=lambda: BoundedCache(MAX_CACHED_CERTIFICATES)
     )
 
-    async def certified(
+    async def certify(
         self, request: ReportRequest, table: AnyTable, threshold: BasisPoints
     ) -> CertifiedReport:
         """Request signatures and return the certified report. Raises `ChainError(QUORUM_NOT_REACHED)` on timeout."""
         slot = request.slot
-        while slot in self._asked:
-            await self._asked[slot].over.wait()
-        if slot in self._made:
-            return self._made[slot]
-        collection = self._asked[slot] = _Asked(request, table, Tally(table, threshold))
+        while slot in self._collections:
+            await self._collections[slot].finished.wait()
+        if slot in self._certificates:
+            return self._certificates[slot]
+        collection = self._collections[slot] = _SignatureCollection(request, table, Tally(table, threshold))
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(CERTIFY_TIMEOUT_S):
                 certified = await self._collect(collection)
         except TimeoutError as error:
-            raise ChainError(Reason.QUORUM_NOT_REACHED, collection.standing()) from error
+            raise ChainError(Reason.QUORUM_NOT_REACHED, collection.describe_progress()) from error
         finally:
-            del self._asked[slot]
-            collection.over.set()
-        self._made[slot] = certified
+            del self._collections[slot]
+            collection.finished.set()
+        self._certificates[slot] = certified
         return certified
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
@@ -152,68 +152,68 @@ class ReportSignatures:
         if isinstance(message, Observation):
             return Reason.UNKNOWN_MESSAGE
         slot = message.slot if isinstance(message, Refusal) else message.slot.observation_slot
-        collection = self._asked.get(slot)
+        collection = self._collections.get(slot)
         if collection is None:
-            return Reason.LATE if slot in self._made else Reason.PHASE_NOT_OPEN
+            return Reason.LATE if slot in self._certificates else Reason.PHASE_NOT_OPEN
         if isinstance(message, Refusal):
-            collection.refused(message)
+            collection.add_refusal(message)
             return None
-        return collection.attested(message)
+        return collection.add_attestation(message)
 
-    async def _collect(self, collection: _Asked) -> CertifiedReport:
+    async def _collect(self, collection: _SignatureCollection) -> CertifiedReport:
         """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
         clock, backoff_factor, next_request_at = asyncio.get_running_loop().time, 1, 0.0
         while True:
             if clock() >= next_request_at:
-                await self._ask(collection)
+                await self._publish_request(collection)
                 next_request_at = clock() + backoff_factor * self.pace().solicit_s
-                backoff_factor = min(2 * backoff_factor, RAREST)
+                backoff_factor = min(2 * backoff_factor, MAX_BACKOFF_FACTOR)
             if (
                 collection.tally.quorum() is not None
                 and (certified := await self._certify(collection)) is not None
             ):
                 return certified
-            await _until(collection.news, next_request_at - clock())
+            await _wait_for_wakeup(collection.wakeup, next_request_at - clock())
 
-    async def _ask(self, collection: _Asked) -> None:
-        missing = collection.missing()
+    async def _publish_request(self, collection: _SignatureCollection) -> None:
+        missing = collection.missing_signers()
         request = replace(collection.request, wanted=missing if collection.tally.answered else ())
         try:
             await self.bus.publish(str(subject_of(request)), encode(request))
         except BusError as error:
             log.info("operators were not asked for a report", reason=error.reason.code, detail=error.detail)
 
-    async def _certify(self, collection: _Asked) -> CertifiedReport | None:
+    async def _certify(self, collection: _SignatureCollection) -> CertifiedReport | None:
         """Aggregate and verify the signatures. If some are invalid, log and drop them and return None."""
-        until = asyncio.get_running_loop().time() + LATE_S
+        until = asyncio.get_running_loop().time() + LATE_SIGNATURE_GRACE_S
         while (
-            set(collection.missing()) - collection.spoilers
+            set(collection.missing_signers()) - collection.invalid_signers
             and (left_s := until - asyncio.get_running_loop().time()) > 0
         ):
-            await _until(collection.news, left_s)
+            await _wait_for_wakeup(collection.wakeup, left_s)
         digest = collection.tally.quorum()
         if digest is None:
             return None
         signed_hash, report = collection.said[digest]
         signed = collection.tally.signatures_of(digest)
-        signatures = without_spoilers(
-            signed, collection.spoilers, collection.table, collection.tally.threshold
+        signatures = exclude_faulty_signers(
+            signed, collection.invalid_signers, collection.table, collection.tally.threshold
         )
         certified = await self.checks.certify(collection.table, signed_hash, signatures, self.backend)
         if not isinstance(certified, BadSignatures):
             return CertifiedReport(report, certified)
-        collection.spoilers.update(certified.operators)
+        collection.invalid_signers.update(certified.operators)
         for operator in certified.operators:
             collection.tally.drop(operator, digest)
             collection.refusals[operator] = Reason.INVALID_SIGNATURE
             log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(operator), reason="invalid_signature")
         if not certified.operators:
             # The signers' public keys sum to zero. Only an additional signer can change that, so wait for one.
-            await _until(collection.news, self.pace().solicit_s)
+            await _wait_for_wakeup(collection.wakeup, self.pace().solicit_s)
         return None
 
 
-async def _until(wakeup: asyncio.Event, timeout_s: float) -> None:
+async def _wait_for_wakeup(wakeup: asyncio.Event, timeout_s: float) -> None:
     """Wait until the event is set or the timeout expires, then clear the event."""
     try:
         async with asyncio.timeout(max(0.0, timeout_s)):

@@ -12,11 +12,11 @@ from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from aggregator.leader_rotation import WorkState, insist
+from aggregator.leader_rotation import WorkState, retry_forever
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
@@ -26,16 +26,16 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliveryArguments,
     DeliveryRefusal,
     LoggedDeliveryEvent,
-    Refused,
+    RefusalOutcome,
 )
 from hourglass.extensions.delivery.contracts.reports_port import (
-    LoggedNaming,
+    LoggedRemoteConsumerSet,
     RemoteDeliveries,
     Reports,
-    is_settled,
+    is_delivery_complete,
 )
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
-from hourglass.extensions.delivery.jobs.pending_results import OwedResult
+from hourglass.extensions.delivery.jobs.pending_results import PendingDelivery
 from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
@@ -43,19 +43,19 @@ from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex, WorkflowId
 from messages.types import ReportRequest
 
-WAITING = (WorkState.DUE, WorkState.FAILING)
+PENDING_STATES = (WorkState.DUE, WorkState.FAILING)
 FINALITY_POLL_S = 12.0
 """One Ethereum slot. Finality advances once per epoch of 32 slots."""
-SETTLED_LOOKS = 2
+CHECKS_UNTIL_FINAL = 2
 """Number of checks after which a delivery that is still on the destination chain is treated as safe from reorgs."""
 
 
 @dataclass(frozen=True, slots=True)
-class ReportedDeliveries:
+class CrossChainDeliveries:
     """Implements `Deliveries` for one destination chain. Execution data comes from the source chain's contract."""
 
     chain: Chain
-    home: Deliveries
+    source: Deliveries
     reports: Reports
     remote: RemoteDeliveries
     signatures: ReportSignatures
@@ -79,51 +79,55 @@ class ReportedDeliveries:
 
     async def executions_before(self, block: BlockNumber) -> int:
         """Return the number of executions that started before `block`."""
-        return await self.home.executions_before(block)
+        return await self.source.executions_before(block)
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
         """Return the execution's workflow ID, or None if the execution is unknown."""
-        return await self.home.workflow_of(execution_id)
+        return await self.source.workflow_of(execution_id)
 
     async def number_of(self, execution_id: ExecutionId) -> int:
         """Return the execution's 1-based number."""
-        return await self.home.number_of(execution_id)
+        return await self.source.number_of(execution_id)
 
-    async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
+    async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
-        return await self.home.is_own_start(workflow_id, initiator)
+        return await self.source.is_sponsored_initiator(workflow_id, initiator)
 
     async def prepare(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Collect signatures for the report and simulate its delivery on the latest block. Raises `ChainError`."""
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
-        workflow = arguments.workflow_id or await self.home.workflow_of(execution_id)
+        workflow = arguments.workflow_id or await self.source.workflow_of(execution_id)
         if workflow is None:
-            return DeliveryRefusal(Refused.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
-        if await is_settled(self.reports, self.remote, workflow, phase_index, arguments.number):
-            return DeliveryRefusal(Refused.DELIVERED, "the consumer has already processed the result")
+            return DeliveryRefusal(
+                RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet"
+            )
+        if await is_delivery_complete(self.reports, self.remote, workflow, phase_index, arguments.number):
+            return DeliveryRefusal(RefusalOutcome.DELIVERED, "the consumer has already processed the result")
         try:
-            signed = await self.certified(arguments, sender)
+            signed = await self.certify_report(arguments, sender)
         except ChainError as error:
             if error.reason is not Reason.REPORT_EXPIRED:
                 raise
-            return DeliveryRefusal(Refused.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason)
+            return DeliveryRefusal(
+                RefusalOutcome.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason
+            )
         certificate = signed.certificate.encode()
         return await self.remote.prepare(execution_id, signed.report, certificate, sender)
 
-    async def certified(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
+    async def certify_report(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
         """Collect a quorum's signatures of the report, using the destination chain's latest operator table.
 
         Raises `ChainError`.
         """
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
         terms = await self.remote.terms()
-        if (terms.home_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
-            trusted_source = f"{terms.reports} of chain {terms.home_chain}"
+        if (terms.source_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
+            trusted_source = f"{terms.reports} of chain {terms.source_chain}"
             detail = f"{self.remote.address} on chain {self.remote.chain_id} only trusts {trusted_source}."
             raise ChainError(Reason.CONTRACT_MISSING, detail)
-        timestamp = await self.remote.newest_table()
+        timestamp = await self.remote.latest_table_timestamp()
         try:
             table = await self.chain.operator_table(terms.operator_set, timestamp)
         except ChainError as error:
@@ -157,7 +161,7 @@ class ReportedDeliveries:
             (),
             sender,
         )
-        return await self.signatures.certified(request, table, terms.threshold)
+        return await self.signatures.certify(request, table, terms.threshold)
 
 
 @dataclass(eq=False, kw_only=True)
@@ -165,67 +169,67 @@ class ReportWork(DeliveryWork):
     """Delivers pending results to the consumers on one destination chain."""
 
     chain_id: ChainId
-    deliveries: ReportedDeliveries
-    _newest: BlockNumber = BlockNumber(0)
+    deliveries: CrossChainDeliveries
+    _head: BlockNumber = BlockNumber(0)
     """The head block of the source chain."""
     _finalized: BlockNumber = BlockNumber(-1)
     """The source chain's finalized block, as of the last poll."""
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a result waits for `_finalized` to advance."""
 
-    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the base job's background tasks, plus a task that polls the finalized block."""
-        return *super().reads(), self._follow_finality()
+        return *super().background_readers(), self._follow_finality()
 
     async def _follow_finality(self) -> None:
         """Poll the finalized block, but only while a result waits for it."""
         while True:
             await self._needs_finality.wait()
             self._needs_finality.clear()
-            self._finalized = await insist(self.deliveries.chain.finalized, what="the finalized block")
-            self.news.set()
+            self._finalized = await retry_forever(self.deliveries.chain.finalized, what="the finalized block")
+            self.wakeup.set()
             await asyncio.sleep(FINALITY_POLL_S)
 
     def add(self, logged: Any) -> None:
         """Apply a new event, ignoring events about consumers on other chains."""
-        if (event := self._told(logged)) is not None:
+        if (event := self._convert_event(logged)) is not None:
             super().add(event)
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events. They do not show past cross-chain deliveries, which are checked before sending."""
-        events = tuple(event for event in map(self._told, earlier.events) if event is not None)
+        events = tuple(event for event in map(self._convert_event, earlier.events) if event is not None)
         super().add_earlier(replace(earlier, events=events))
 
-    def _told(self, logged: Any) -> LoggedEvent | LoggedDeliveryEvent | None:
+    def _convert_event(self, logged: Any) -> LoggedEvent | LoggedDeliveryEvent | None:
         """Convert a source-chain event for use by this job, or return None if it is irrelevant to this destination."""
         match logged:
             case LoggedEvent():
                 return logged
-            case LoggedNaming() if logged.chain_id == self.chain_id:
+            case LoggedRemoteConsumerSet() if logged.chain_id == self.chain_id:
                 position = logged.block, logged.block_hash, logged.log_index, logged.tx_hash
                 return LoggedDeliveryEvent(*position, logged.event)
             case _:
                 return None
 
-    def _took(self, delivery: OwedResult) -> None:
+    def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record a delivery. Destination-chain events are not followed, so recheck the delivery before treating it as
         final.
         """
-        super()._took(delivery)
+        super()._mark_delivered(delivery)
         self.delivered(delivery.arguments.execution_id)
-        if delivery.progress.looks >= SETTLED_LOOKS:
+        if delivery.progress.rechecks >= CHECKS_UNTIL_FINAL:
             delivery.delivered = delivery.completed
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Record the new head block, which may give results enough confirmations."""
-        self._newest = head.block.number
+        self._head = head.block.number
         super().on_block(head)
 
-    def ready_at(self, delivery: OwedResult) -> float:
+    def ready_at(self, delivery: PendingDelivery) -> float:
         """Start the leader rotation once the result has the confirmations that the workflow's creator requires."""
-        consumer = self.owed.consumer_of(*delivery.place)
+        consumer = self.pending.consumer_of(*delivery.workflow_phase)
         confirmations = 0 if consumer is None else consumer.confirmations or 0
-        final = self._finalized if confirmations == UNTIL_FINALIZED else self._newest - confirmations
+        final = self._finalized if confirmations == UNTIL_FINALIZED else self._head - confirmations
         if final < delivery.completed:
             if confirmations == UNTIL_FINALIZED:
                 self._needs_finality.set()
@@ -233,14 +237,16 @@ class ReportWork(DeliveryWork):
             return float("inf")
         return super().ready_at(delivery)
 
-    def named(self, delivery: OwedResult) -> dict[str, object]:
+    def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
         """Return the log fields that identify the delivery, including the destination chain."""
-        return {**super().named(delivery), "chain": self.chain_id}
+        return {**super().log_fields(delivery), "chain": self.chain_id}
 
     @property
     def longest_wait_s(self) -> float:
         """The number of seconds that the oldest pending delivery has waited, or 0 if none is pending."""
         since = (
-            delivery.progress.since for delivery in self.owed.open() if delivery.progress.state in WAITING
+            delivery.progress.since
+            for delivery in self.pending.undelivered()
+            if delivery.progress.state in PENDING_STATES
         )
         return max(0.0, self.now - min(since, default=self.now))

@@ -14,25 +14,25 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import FEED, Progress, WorkState
+from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
-from aggregator.streams import MAX_STREAMS, Streamed, StreamKey
+from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
-from hourglass.extensions.delivery.contracts.reports_port import LoggedNaming
-from hourglass.extensions.delivery.contracts.stream_feed import read_feed, updating
+from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
+from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import Answer, answer_in
+from hourglass.workflow.feed_updates import TimedPrice, decode_price
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 
-READ_EVERY_S = 60.0
+FEED_REFRESH_INTERVAL_S = 60.0
 """Interval at which a feed is read again, because another account or a reorg may have changed its value."""
-FRESH_S = 60.0
+MAX_VALUE_AGE_S = 60.0
 """Maximum time between certifying a value and sending it. Older values are skipped, because feeds reject them."""
 STATES = ("up to date", "due", "failing", "declined")
 
@@ -44,23 +44,25 @@ class TrackedFeed:
     """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
 
     key: StreamKey
-    value: Streamed
+    value: ProvenStreamValue
     """The stream's latest certified value."""
     certified_at: float
-    progress: Progress
+    progress: RetryState
     is_due: bool = False
     """Stays True until the feed is read, so that a fluctuating price cannot keep postponing failover."""
-    named: Consumer | None = None
-    known: Answer | None = None
+    consumer: Consumer | None = None
+    known: TimedPrice | None = None
     """The value last read from the feed, or None if this node does not update the feed for this stream."""
     read_at: float = float("-inf")
 
     @property
-    def needs_value(self) -> bool:
+    def needs_update(self) -> bool:
         """True if the feed's update rule calls for the latest value, given the feed's last known value."""
         rule, known = self.value.rule, self.known
         return (
-            rule is not None and known is not None and rule.is_due(answer_in(self.value.proof.signed), known)
+            rule is not None
+            and known is not None
+            and rule.is_due(decode_price(self.value.proof.signed), known)
         )
 
     @property
@@ -70,14 +72,14 @@ class TrackedFeed:
             return "declined"
         if self.progress.error:
             return "failing"
-        return "due" if self.needs_value else "up to date"
+        return "due" if self.needs_update else "up to date"
 
 
 @dataclass(eq=False, kw_only=True)
 class StreamFeedWork(Work[TrackedFeed]):
     """Updates all stream feeds on one chain. Must only be used from the event loop."""
 
-    at_once = 32
+    max_concurrency = 32
 
     chain: Chain
     consumer_of: Callable[[WorkflowId, PhaseIndex], Awaitable[Consumer | None]]
@@ -88,72 +90,81 @@ class StreamFeedWork(Work[TrackedFeed]):
     """The allowlist of workflow creators whose feed updates this node pays for."""
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
 
-    def certified(self, key: StreamKey, value: Streamed) -> None:
+    def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a stream's new certified value, and wake the job if an update may be due."""
         if value.rule is None:
             return
         now = self.now
         # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
-        tracked = self.feeds[key] = self.feeds.pop(key, TrackedFeed(key, value, now, Progress(now, FEED)))
+        tracked = self.feeds[key] = self.feeds.pop(
+            key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
+        )
         tracked.value, tracked.certified_at = value, now
-        if not tracked.is_due and (tracked.needs_value or now >= tracked.read_at + READ_EVERY_S):
+        if not tracked.is_due and (tracked.needs_update or now >= tracked.read_at + FEED_REFRESH_INTERVAL_S):
             tracked.is_due, tracked.progress.since = True, now
         if tracked.is_due:
-            self.news.set()
+            self.wakeup.set()
 
     def add(self, logged: Any) -> None:
         """On a `ConsumerSet` event, mark the phase's feeds to be read again, because the feed contract may have
         changed.
         """
-        if isinstance(logged, LoggedDeliveryEvent | LoggedNaming) and isinstance(logged.event, ConsumerSet):
+        if isinstance(logged, LoggedDeliveryEvent | LoggedRemoteConsumerSet) and isinstance(
+            logged.event, ConsumerSet
+        ):
             for key, tracked in self.feeds.items():
                 if key[:2] == (logged.event.workflow_id, logged.event.phase_index):
                     tracked.read_at = float("-inf")
-                    tracked.progress.begin_again(self.now)
+                    tracked.progress.reset(self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Ignore new blocks. Only a new stream value can make an update due."""
 
     def due(self) -> Iterable[TrackedFeed]:
         """Return the feeds that may need their stream's latest value."""
-        fresh = self.now - FRESH_S
+        fresh = self.now - MAX_VALUE_AGE_S
         return (
             tracked
             for tracked in self.feeds.values()
-            if tracked.progress.is_under_way or (tracked.is_due and tracked.certified_at > fresh)
+            if tracked.progress.is_in_flight or (tracked.is_due and tracked.certified_at > fresh)
         )
 
     def ready_at(self, tracked: TrackedFeed) -> float:
         """Return the time at which this node may update the feed, following the workflow's leader rotation."""
-        return self.turns.begins_at(tracked.progress, ExecutionId(tracked.key[0]), tracked.key[1])
+        return self.turns.turn_starts_at(tracked.progress, ExecutionId(tracked.key[0]), tracked.key[1])
 
     async def do(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
         before = tracked.known
-        declined = await self._read(tracked)
+        declined = await self._refresh_feed(tracked)
         # If the feed has changed, another aggregator is active. Leave the update to it unless this node is the leader.
-        should_update = tracked.known == before or not self.turns.before(
+        should_update = tracked.known == before or not self.turns.predecessors(
             ExecutionId(tracked.key[0]), tracked.key[1]
         )
-        if tracked.named is not None and tracked.needs_value and should_update and not self.stopping.is_set():
-            await self._update(tracked, tracked.named)
+        if (
+            tracked.consumer is not None
+            and tracked.needs_update
+            and should_update
+            and not self.stopping.is_set()
+        ):
+            await self._update(tracked, tracked.consumer)
         tracked.is_due = False
         if declined and declined != tracked.progress.error:
-            log.warning("a feed is not updated", detail=declined, **self.named(tracked))
-        tracked.progress.begin_again(self.now)
+            log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
+        tracked.progress.reset(self.now)
         if declined:
             tracked.progress.end(WorkState.DECLINED, declined)
 
-    async def _read(self, tracked: TrackedFeed) -> str:
+    async def _refresh_feed(self, tracked: TrackedFeed) -> str:
         """Refresh the feed's on-chain state. Return the reason why this node will not update the feed, or an empty
         string.
         """
         workflow_id, phase_index, payload_hash = tracked.key
-        tracked.named, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
-        if tracked.named is not None and tracked.value.creator not in self.creators:
+        tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
+        if tracked.consumer is not None and tracked.value.creator not in self.creators:
             declined = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}."
-        elif tracked.named is not None:
-            found = await read_feed(self.chain, tracked.named.account)
+        elif tracked.consumer is not None:
+            found = await read_feed(self.chain, tracked.consumer.account)
             if found.payload_hash == payload_hash:
                 known = found.latest
             else:
@@ -163,7 +174,7 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def _update(self, tracked: TrackedFeed, feed: Consumer) -> None:
         proof, certificate_gas = tracked.value.proof, tracked.value.certificate_gas
-        call = updating(feed.account, proof)
+        call = build_update_call(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
         # non-signers.
@@ -174,12 +185,12 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
         receipt = await self.send(call)
-        tracked.known = answer_in(proof.signed)
-        log.info("updated a feed", gas_used=receipt.gas_used, **self.named(tracked))
+        tracked.known = decode_price(proof.signed)
+        log.info("updated a feed", gas_used=receipt.gas_used, **self.log_fields(tracked))
 
-    def named(self, tracked: TrackedFeed) -> dict[str, object]:
+    def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""
-        feed = None if tracked.named is None else str(tracked.named.account)
+        feed = None if tracked.consumer is None else str(tracked.consumer.account)
         return {
             "execution": tracked.value.execution_id.hex(),
             "phase": tracked.key[1],
@@ -195,19 +206,19 @@ class StreamFeedWork(Work[TrackedFeed]):
             {
                 "phase": tracked.key[1],
                 "chain_id": self.chain.chain_id,
-                "feed": str(tracked.named.account),
+                "feed": str(tracked.consumer.account),
                 "state": tracked.state,
                 "error": tracked.progress.error,
             }
             for tracked in self.feeds.values()
-            if tracked.named is not None and tracked.value.execution_id == execution_id
+            if tracked.consumer is not None and tracked.value.execution_id == execution_id
         ]
 
-    def states(self) -> Counter[str]:
+    def count_by_state(self) -> Counter[str]:
         """Count the feeds of running streams by state."""
         running = (
             tracked
             for tracked in self.feeds.values()
-            if self.now <= tracked.certified_at + tracked.value.interval_s + FRESH_S
+            if self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
         )
-        return Counter(tracked.state for tracked in running if tracked.named is not None)
+        return Counter(tracked.state for tracked in running if tracked.consumer is not None)

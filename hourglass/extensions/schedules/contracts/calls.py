@@ -7,14 +7,14 @@ from hourglass.chain.codec import load_contract
 from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Cron, Overlap, Schedule
-from hourglass.workflow.start_rules import LargeEvent
+from hourglass.workflow.start_rules import MinimumAmountEvent
 from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 NO_CRON = (0, 0, 0, 0, 0, False)
 
 
-def creation(
+def build_create_call(
     schedules: Address,
     creator: Address,
     workflow: str,
@@ -39,7 +39,7 @@ def creation(
     return CallContract(schedules, data, deposit_wei)
 
 
-def schedule_of(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedule]:
+def decode_terms(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedule]:
     """Decode the contract's `Terms` struct into the workflow's creator, the workflow's name and a `Schedule`."""
     creator, name, payload, first_at, ends_at, interval_s, catch_up_s, overlap, masks = terms
     cron = None if interval_s else Cron(*masks)
@@ -49,7 +49,7 @@ def schedule_of(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedu
     return creator, name, schedule
 
 
-def creation_for_events(
+def build_create_for_events_call(
     schedules: Address,
     creator: Address,
     workflow: str,
@@ -59,7 +59,7 @@ def creation_for_events(
 ) -> CallContract:
     """Build the call that creates an event schedule, which starts the workflow for each matching event."""
     terms, factory = (str(creator), workflow, str(event.emitter), event.topics), load_contract("Schedules")
-    at_least = event.at_least if isinstance(event, LargeEvent) else 0
+    at_least = event.at_least if isinstance(event, MinimumAmountEvent) else 0
     if at_least:
         data = factory.call("createForEventsFrom", terms, at_least, limits.as_tuple())
     else:
@@ -67,7 +67,7 @@ def creation_for_events(
     return CallContract(schedules, data, deposit_wei)
 
 
-def start(occurrence: Occurrence) -> bytes:
+def encode_start(occurrence: Occurrence) -> bytes:
     """Encode the `start` call for an occurrence of a time-based or event schedule."""
     event = occurrence.event
     if event is None:
@@ -76,11 +76,11 @@ def start(occurrence: Occurrence) -> bytes:
     return load_contract("EventSchedule").call("start", event_fields)
 
 
-def restart(execution_id: ExecutionId) -> bytes:
+def encode_restart(execution_id: ExecutionId) -> bytes:
     """Encode the `EventSchedule.restart` call, which starts a new execution after one that ended without a result."""
     return load_contract("EventSchedule").call("restart", execution_id)
 
 
-def replacement(execution_id: ExecutionId) -> bytes:
+def encode_replace(execution_id: ExecutionId) -> bytes:
     """Encode the `EventSchedule.replace` call, which cancels a running execution and starts a new one for its event."""
     return load_contract("EventSchedule").call("replace", execution_id)

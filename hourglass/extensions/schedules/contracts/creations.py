@@ -11,9 +11,9 @@ from hourglass.workflow.identifiers import Address, BlockNumber
 if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
-CACHED_S = 300.0
+CACHE_TTL_S = 300.0
 """Maximum cache lifetime. Lists are re-read at least this often, because an RPC endpoint may omit a log."""
-UNSETTLED_S = 60.0
+CACHE_HOLDOFF_S = 60.0
 """Time after a log during which nothing is cached, because the next request may go to an endpoint that lags."""
 
 
@@ -28,17 +28,17 @@ class ScheduleCreations:
     chain: "EvmChain"
     address: Address
     _is_followed: bool = False
-    _unsettled_until: float = 0.0
+    _holdoff_until: float = 0.0
     _lists: dict[bool, tuple[float, Sequence[Address]]] = field(default_factory=dict)
     """Each list's expiry time and contents: event schedules under the key True, time-based schedules under False."""
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[()]:
         """Check these blocks for new schedules. Raises ChainError."""
-        return self._note(await self.chain.other_events(self.address, first, last, tuple))
+        return self._invalidate_on_logs(await self.chain.other_events(self.address, first, last, tuple))
 
     async def events_of(self, block: Block) -> tuple[()]:
         """Check exactly this block for new schedules. Raises ChainError."""
-        return self._note(await self.chain.other_events_of(self.address, block, tuple))
+        return self._invalidate_on_logs(await self.chain.other_events_of(self.address, block, tuple))
 
     def cached(self, for_events: bool) -> Sequence[Address] | None:
         """Return the cached list, or None if it has expired or was invalidated."""
@@ -48,13 +48,13 @@ class ScheduleCreations:
     def cache(self, for_events: bool, schedules: Sequence[Address]) -> Sequence[Address]:
         """Cache a complete list that was just read, if caching is currently safe, and return the list."""
         now = loop_time()
-        if self._is_followed and now >= self._unsettled_until:
-            self._lists[for_events] = now + CACHED_S, schedules
+        if self._is_followed and now >= self._holdoff_until:
+            self._lists[for_events] = now + CACHE_TTL_S, schedules
         return schedules
 
-    def _note(self, logs: tuple[Any, ...]) -> tuple[()]:
+    def _invalidate_on_logs(self, logs: tuple[Any, ...]) -> tuple[()]:
         self._is_followed = True
         if logs:
             self._lists.clear()
-            self._unsettled_until = loop_time() + UNSETTLED_S
+            self._holdoff_until = loop_time() + CACHE_HOLDOFF_S
         return ()

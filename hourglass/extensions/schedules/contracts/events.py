@@ -7,33 +7,33 @@ from functools import partial
 
 from hourglass.chain.block_time import Span, first_block_since, span_start
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import MAX_RANGE, in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, wide_ranges
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.results import with_origin
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import start
+from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
-    Begun,
+    EventScan,
     EventSchedule,
-    Happened,
     NotStarted,
     Occurrence,
     Run,
+    StartedExecution,
     StartOccurrence,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.starting_event import LOGGED_TOPICS, MAX_EVENT_AGE_S, StartingEvent, is_result
+from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, MAX_EVENT_AGE_S, StartingEvent, is_result
 
 MAX_RESULTS = 10_000
 """Size of the cache that maps result events to their workflow and phase."""
-MANY = 200
+MAX_EVENTS_PER_SCAN = 200
 """A scan for one schedule stops once it has found this many events."""
-FIRST_BLOCKS = 64
+INITIAL_BLOCK_RANGE = 64
 """Initial number of blocks per log request. The range then adapts to the number of events found."""
 MINING_MARGIN_S = 1_800
 """Time allowed for a start transaction to wait in the mempool."""
@@ -41,14 +41,14 @@ ALREADY_STARTED = "AlreadyStarted("
 
 
 @dataclass(slots=True)
-class LoggedSchedules(ABC):
+class LogBasedSchedules(ABC):
     """Base implementation of the `port.Schedules` methods that read logs and simulate starts.
 
     Each scan reads the latest blocks again, because a reorg may have replaced them.
     """
 
     chain: Chain
-    _known: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(default_factory=dict, init=False)
+    _transaction_logs: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(default_factory=dict, init=False)
     """For each schedule, the complete logs of the transactions that its last scan found."""
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
     """For each schedule, the current number of blocks per log request."""
@@ -59,7 +59,7 @@ class LoggedSchedules(ABC):
     """Maps a result log's emitter and topics to the topics extended with its workflow and phase."""
 
     @abstractmethod
-    async def simulated(
+    async def simulate(
         self, sender: Address, schedule: Address, data: bytes
     ) -> StartOccurrence | NotStarted:
         """Simulate a call to a schedule, and return the call to send or the reason why it would fail."""
@@ -72,14 +72,14 @@ class LoggedSchedules(ABC):
         """Return the aggregators on the state machine's allowlist."""
         return await self.chain.aggregators()
 
-    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
         """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         execution = await self.chain.execution(begun.execution_id)
         if execution is None:
             return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
         for index in sorted(execution.resolved):
             data = load_contract("EventSchedule").call("pay", begun.execution_id, index)
-            found = await self.simulated(sender, begun.schedule, data)
+            found = await self.simulate(sender, begun.schedule, data)
             if not isinstance(found, NotStarted) or found.reason is Reason.SCHEDULE_UNPAID:
                 return found
         return NotStarted(Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING)
@@ -89,22 +89,22 @@ class LoggedSchedules(ABC):
         found = await self._start_or_restart(occurrence, sender)
         if occurrence.event is None or (isinstance(found, NotStarted) and found.is_over):
             return found
-        return await self._too_old(occurrence) or found
+        return await self._check_event_age(occurrence) or found
 
     async def _start_or_restart(
         self, occurrence: Occurrence, sender: Address
     ) -> StartOccurrence | NotStarted:
-        simulated = partial(self.simulated, sender, occurrence.schedule)
-        found = await simulated(start(occurrence))
+        simulated = partial(self.simulate, sender, occurrence.schedule)
+        found = await simulated(encode_start(occurrence))
         if occurrence.event is None or (isinstance(found, NotStarted) and not found.is_over):
             return found
         if await self.at_least(occurrence.schedule) is None:
             return found if isinstance(found, NotStarted) else replace(found, is_paid=False)
         if isinstance(found, NotStarted) and found.detail.startswith(ALREADY_STARTED):
-            return await self._restarts.prepared(self.chain, occurrence, simulated)
+            return await self._restarts.prepare_restart(self.chain, occurrence, simulated)
         return found
 
-    async def _too_old(self, occurrence: Occurrence) -> NotStarted | None:
+    async def _check_event_age(self, occurrence: Occurrence) -> NotStarted | None:
         """Return a rejection if operators would find the event too old by the time that a start is mined."""
         head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
         if block is None:
@@ -117,32 +117,32 @@ class LoggedSchedules(ABC):
         detail = f"The event in block {block.number} is {age_s} s old; the limit is {MAX_EVENT_AGE_S} s."
         return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
-    async def happened(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> Happened:
+    async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
         """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None."""
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_from(newest, waiting) if since is None else since
         for schedule in waiting:
-            logs, last = await self._awaited(schedule, BlockNumber(max(earliest, schedule.since)), head)
+            logs, last = await self._scan_trigger_events(schedule, BlockNumber(max(earliest, schedule.since)), head)
             through = min(through, last)
             by_transaction: dict[TxHash, list[ChainLog]] = {}
             for log in logs:
                 by_transaction.setdefault(log.tx_hash, []).append(log)
-            known = self._known.get(schedule.address, {})
-            self._known[schedule.address] = kept = {}
+            known = self._transaction_logs.get(schedule.address, {})
+            self._transaction_logs[schedule.address] = kept = {}
             for tx_hash, wanted in by_transaction.items():
-                kept[tx_hash] = all_logs = await self._all_of(tx_hash, wanted, known)
+                kept[tx_hash] = all_logs = await self._logs_of_transaction(tx_hash, wanted, known)
                 for index, log in enumerate(all_logs):
                     if log in wanted:
                         event = StartingEvent(log.emitter, tx_hash, index, logs[log], log.data)
                         found.append(Occurrence(schedule.address, log.block, event))
-        return Happened(through, tuple(found), earliest)
+        return EventScan(through, tuple(found), earliest)
 
     async def _catch_up_from(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
         oldest = min((schedule.since for schedule in waiting), default=head.number)
         return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
 
-    async def begun(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[Begun, ...]:
+    async def started_executions(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[StartedExecution, ...]:
         """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
         contract, head = load_contract("EventSchedule"), await self.chain.head()
         first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
@@ -154,14 +154,14 @@ class LoggedSchedules(ABC):
                         started.append(ExecutionId(execution_id))
                     case "Paid", {"executionId": execution_id}:
                         paid.add(execution_id)
-            found += [Begun(schedule.address, started_id, started_id in paid) for started_id in started]
+            found += [StartedExecution(schedule.address, started_id, started_id in paid) for started_id in started]
         return tuple(found)
 
     async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
         """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
-        return runs_in(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
+        return decode_runs(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
 
-    async def _awaited(
+    async def _scan_trigger_events(
         self, schedule: EventSchedule, first: BlockNumber, head: BlockNumber
     ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
         """Scan for a schedule's events. Return each log with the topics to pass to `start`, and the last block scanned.
@@ -170,19 +170,19 @@ class LoggedSchedules(ABC):
         """
         is_result_trigger = is_result(schedule.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
-        while first <= head and len(found) < MANY:
-            last = BlockNumber(min(head, first + self._blocks.get(schedule.address, FIRST_BLOCKS) - 1))
+        while first <= head and len(found) < MAX_EVENTS_PER_SCAN:
+            last = BlockNumber(min(head, first + self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE) - 1))
             logs = await self.logs(
                 schedule.emitter, schedule.topics[:1] if is_result_trigger else schedule.topics, first, last
             )
-            blocks = (last - first + 1) * 2 if len(logs) < MANY // 4 else (last - first + 1) // 2
+            blocks = (last - first + 1) * 2 if len(logs) < MAX_EVENTS_PER_SCAN // 4 else (last - first + 1) // 2
             self._blocks[schedule.address] = min(max(1, blocks), MAX_RANGE)
             first = BlockNumber(last + 1)
             for log in logs:
-                if not _reaches(schedule.at_least, log):
+                if not _meets_minimum(schedule.at_least, log):
                     continue
                 topics = await self._topics_of(log) if is_result_trigger else log.topics
-                if not is_result_trigger or topics[LOGGED_TOPICS:] == schedule.topics[LOGGED_TOPICS:]:
+                if not is_result_trigger or topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:]:
                     found[log] = topics
         return found, BlockNumber(first - 1)
 
@@ -194,7 +194,7 @@ class LoggedSchedules(ABC):
             self._results[cache_key] = known
         return known
 
-    async def _all_of(
+    async def _logs_of_transaction(
         self, tx_hash: TxHash, wanted: list[ChainLog], known: Mapping[TxHash, tuple[ChainLog, ...]]
     ) -> tuple[ChainLog, ...]:
         """Return all logs of a transaction, from the cache if the cached logs include `wanted`.
@@ -209,22 +209,22 @@ class LoggedSchedules(ABC):
     ) -> list[ChainLog]:
         """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
-        return [log async for _, page in in_ranges(read, first, last, size=wide_ranges()) for log in page]
+        return [log async for _, page in read_in_ranges(read, first, last, size=wide_ranges()) for log in page]
 
 
-def _reaches(at_least: int | None, log: ChainLog) -> bool:
+def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:
     return not at_least or (
         len(log.data) >= WORD_BYTES and int.from_bytes(log.data[:WORD_BYTES], "big") >= at_least
     )
 
 
-def runs_in(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
+def decode_runs(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
     """Decode a schedule's logs into the outcomes of its occurrences."""
     contract = load_contract("TimedSchedule")
-    return tuple(run for log in logs if (run := _run(contract, log)) is not None)
+    return tuple(run for log in logs if (run := _decode_run(contract, log)) is not None)
 
 
-def _run(contract: Contract, log: ChainLog) -> Run | None:
+def _decode_run(contract: Contract, log: ChainLog) -> Run | None:
     match contract.event(list(log.topics), log.data):
         case "Started", {"occurrence": at, "executionId": execution_id}:
             return Run(at, "started", ExecutionId(execution_id))

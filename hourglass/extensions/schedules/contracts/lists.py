@@ -7,18 +7,23 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from hourglass.chain.block_time import SETTLED, span_start
+from hourglass.chain.block_time import SETTLED_SPAN, span_start
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, wide_ranges
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
-from hourglass.extensions.schedules.contracts.listing import MOST_PAGES, PAGE, Pages, is_too_much
+from hourglass.extensions.schedules.contracts.listing import (
+    MAX_PAGES_PER_POLL,
+    PAGE_SIZE,
+    PageRotation,
+    may_succeed_with_smaller_batch,
+)
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
 
-SHORT = 500
+MAX_FULL_READ = 500
 """A list with at most this many entries is read in full, including unfunded schedules."""
-LONG_PAGE = 1_000
+ADDRESS_PAGE_SIZE = 1_000
 """Number of list entries per request when only addresses are read."""
 
 
@@ -29,18 +34,18 @@ class ContractLists(DeployedContract):
     contract: Contract = field(default_factory=partial(load_contract, "Schedules"), init=False)
     creations: ScheduleCreations = field(init=False)
     _has_pages: bool | None = None
-    _timed: Pages = field(default_factory=Pages)
-    _for_events: Pages = field(default_factory=Pages)
+    _timed: PageRotation = field(default_factory=PageRotation)
+    _for_events: PageRotation = field(default_factory=PageRotation)
     _created: dict[Address, BlockNumber] = field(default_factory=dict)
     """The creation block of each schedule, from logs. Used only if the full list is too large for the RPC endpoint."""
     _read_to: BlockNumber | None = None
     _range: RangeSize = field(default_factory=wide_ranges)
-    _with_times: dict[Address, None] = field(default_factory=dict)
+    _timed_addresses: dict[Address, None] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.creations = ScheduleCreations(self.chain, self.address)
 
-    async def has_pages(self) -> bool:
+    async def supports_pagination(self) -> bool:
         """Return True if the contract supports pagination. The first release returns all event schedules in one call."""
         if self._has_pages is None:
             try:
@@ -55,69 +60,69 @@ class ContractLists(DeployedContract):
         if (cached := self.creations.cached(for_events=False)) is not None:
             return cached
         count = await self.read_one("count")
-        if count <= SHORT:
-            listed = _addresses(await self.read_one("list", 1, SHORT)) if count else []
+        if count <= MAX_FULL_READ:
+            listed = _nonzero_addresses(await self.read_one("list", 1, MAX_FULL_READ)) if count else []
             return self.creations.cache(False, listed)
-        if await self.has_pages():
-            return await self._funded(self._timed.next(count, LONG_PAGE), for_events=False)
-        pages = [await self.read("list", first, PAGE) for first in self._timed.next(count, PAGE)]
-        return [address for (page,) in pages for address in _addresses(page)]
+        if await self.supports_pagination():
+            return await self._read_funded(self._timed.next(count, ADDRESS_PAGE_SIZE), for_events=False)
+        pages = [await self.read("list", first, PAGE_SIZE) for first in self._timed.next(count, PAGE_SIZE)]
+        return [address for (page,) in pages for address in _nonzero_addresses(page)]
 
     async def for_events(self) -> Sequence[Address]:
         """Return the event schedules to examine in this poll."""
         if (cached := self.creations.cached(for_events=True)) is not None:
             return cached
-        if await self.has_pages():
+        if await self.supports_pagination():
             count = await self.read_one("eventCount")
             if not count:
                 return self.creations.cache(True, [])
-            if count > SHORT:
-                return await self._funded(self._for_events.next(count, LONG_PAGE), for_events=True)
-        found = await self._whole()
+            if count > MAX_FULL_READ:
+                return await self._read_funded(self._for_events.next(count, ADDRESS_PAGE_SIZE), for_events=True)
+        found = await self._read_all_event_schedules()
         if found is None:
             await self._read_created()
             schedules = self._created_for_events()
-        elif len(found) <= SHORT:
+        elif len(found) <= MAX_FULL_READ:
             return self.creations.cache(True, list(found))
         else:
             schedules = [schedule for schedule, wei in found.items() if wei]
-        page_starts = self._for_events.next(len(schedules), PAGE)
-        return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE]]
+        page_starts = self._for_events.next(len(schedules), PAGE_SIZE)
+        return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE_SIZE]]
 
     async def all_for_events(self) -> Sequence[Address]:
         """Return all event schedules, however many requests that takes. A very long list may omit unfunded schedules."""
-        found = await self._whole()
+        found = await self._read_all_event_schedules()
         if found is not None:
             return list(found)
-        if not await self.has_pages():
+        if not await self.supports_pagination():
             while not await self._read_created():
                 pass
             return self._created_for_events()
         count = await self.read_one("eventCount")
-        return await self._funded(range(1, count + 1, LONG_PAGE), for_events=True)
+        return await self._read_funded(range(1, count + 1, ADDRESS_PAGE_SIZE), for_events=True)
 
-    async def _whole(self) -> dict[Address, int] | None:
+    async def _read_all_event_schedules(self) -> dict[Address, int] | None:
         """Return every event schedule with its balance, or None if the list is too large for the RPC endpoint."""
         try:
             schedules, balances = await self.read("forEvents")
         except ChainError as error:
-            if not is_too_much(error):
+            if not may_succeed_with_smaller_batch(error):
                 raise
             return None
         return dict(zip(schedules, balances, strict=True))
 
-    async def _funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
+    async def _read_funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
         """Return the funded schedules on the pages that start at the indexes in `firsts`."""
         found: list[Address] = []
         for first in firsts:
-            funded, _ = await self.read("funded", first, LONG_PAGE, for_events)
-            found += _addresses(funded)
+            funded, _ = await self.read("funded", first, ADDRESS_PAGE_SIZE, for_events)
+            found += _nonzero_addresses(funded)
         return found
 
     # ── Fallback for lists that are too large for one call ────────────────────────────────────────────
 
     def _created_for_events(self) -> list[Address]:
-        return [address for address in self._created if address not in self._with_times]
+        return [address for address in self._created if address not in self._timed_addresses]
 
     async def _read_created(self) -> bool:
         """Continue scanning `ScheduleCreated` logs. Return True if the scan has reached the head block."""
@@ -127,26 +132,26 @@ class ContractLists(DeployedContract):
         created = (self.contract.topic("ScheduleCreated"),)
         read, pages = partial(self.chain.logs_matching, self.address, created), 0
         await self._read_timed()
-        async for start, logs in in_ranges(read, first, head, size=self._range):
+        async for start, logs in read_in_ranges(read, first, head, size=self._range):
             # Drop the entries from this block range, because a reorg may have removed them.
             self._created = {address: block for address, block in self._created.items() if block < start}
             self._created |= {Address(log.topics[1][-ADDRESS_BYTES:]): log.block for log in logs}
             self._read_to, pages = start, pages + 1
-            if pages == MOST_PAGES:
+            if pages == MAX_PAGES_PER_POLL:
                 return False
-        self._read_to = await span_start(self.chain, newest, SETTLED)
+        self._read_to = await span_start(self.chain, newest, SETTLED_SPAN)
         return True
 
     async def _read_timed(self) -> None:
         """Read the time-based schedules, to tell them apart from event schedules, which log the same creation event."""
         count = await self.read_one("count")
-        for _ in range(MOST_PAGES):
-            known = max(0, len(self._with_times) - SETTLED_DEPTH)
-            page = await self.read_one("list", known + 1, LONG_PAGE)
-            self._with_times |= dict.fromkeys(_addresses(page))
-            if len(self._with_times) >= count:
+        for _ in range(MAX_PAGES_PER_POLL):
+            known = max(0, len(self._timed_addresses) - SETTLED_DEPTH)
+            page = await self.read_one("list", known + 1, ADDRESS_PAGE_SIZE)
+            self._timed_addresses |= dict.fromkeys(_nonzero_addresses(page))
+            if len(self._timed_addresses) >= count:
                 break
 
 
-def _addresses(found: Sequence[Address]) -> list[Address]:
+def _nonzero_addresses(found: Sequence[Address]) -> list[Address]:
     return [address for address in found if address != ZERO_ADDRESS]

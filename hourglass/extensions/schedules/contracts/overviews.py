@@ -2,23 +2,23 @@
 
 from typing import Any
 
-from hourglass.extensions.schedules.contracts.calls import schedule_of
-from hourglass.extensions.schedules.contracts.event_names import in_words
+from hourglass.extensions.schedules.contracts.calls import decode_terms
+from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
-from hourglass.workflow.schedules import Spent, due_per_day, lasts_until
+from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time, occurrences_per_day
 
 NEVER = 2**40 - 1
 START_GAS = 400_000
 """Estimated gas of a start, used until a schedule has a spending history. See docs/contracts.md for measurements."""
-LEAST_START_GAS = 100_000
+MIN_START_GAS = 100_000
 """Lower bound for the gas of a start."""
 
 
 def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
     """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it cheaply."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
-    (per_day, max_gas_price, runs), spent = limits, spent_by(spending)
-    creator, workflow, found = schedule_of(terms, runs)
+    (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
+    creator, workflow, found = decode_terms(terms, runs)
     price = min(gas_price_wei, max_gas_price)
     return Overview(
         schedule=schedule,
@@ -30,9 +30,9 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         balance_wei=balance,
         starts=found.when,
         limits=Limits(*limits),
-        spent_today_wei=spent.on(now),
-        lasts_until=lasts_until(balance, spent, per_day, now, due_per_day(found) * START_GAS * price),
-        can_pay=balance >= LEAST_START_GAS * price,
+        spent_today_wei=spent.spent_on_day(now),
+        lasts_until=estimate_depletion_time(balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price),
+        can_pay=balance >= MIN_START_GAS * price,
     )
 
 
@@ -40,7 +40,7 @@ def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
     """Decode an event schedule's overview."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
-    spent, wanted = spent_by(spending), tuple(topic if any(topic) else None for topic in topics)
+    spent, wanted = decode_spending(spending), tuple(topic if any(topic) else None for topic in topics)
     return Overview(
         schedule=schedule,
         owner=owner,
@@ -49,16 +49,16 @@ def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         next_at=None,
         is_paused=spending[2],
         balance_wei=balance,
-        starts=in_words(emitter, wanted),
+        starts=describe_trigger(emitter, wanted),
         awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
         limits=Limits(*limits),
-        spent_today_wei=spent.on(now),
-        lasts_until=lasts_until(balance, spent, limits[0], now, 0),
-        can_pay=balance >= LEAST_START_GAS * min(gas_price_wei, limits[1]),
+        spent_today_wei=spent.spent_on_day(now),
+        lasts_until=estimate_depletion_time(balance, spent, limits[0], now, 0),
+        can_pay=balance >= MIN_START_GAS * min(gas_price_wei, limits[1]),
     )
 
 
-def spent_by(spending: tuple[Any, ...]) -> Spent:
-    """Convert the contract's `Spending` struct to a `Spent`."""
+def decode_spending(spending: tuple[Any, ...]) -> RecentSpending:
+    """Convert the contract's `Spending` struct to a `RecentSpending`."""
     day, wei, _, day_before, wei_before = spending
-    return Spent(day, wei, day_before, wei_before)
+    return RecentSpending(day, wei, day_before, wei_before)

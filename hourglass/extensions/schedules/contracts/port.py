@@ -7,7 +7,7 @@ from typing import Protocol
 from hourglass.chain.calls import CallContract
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules import ALL_RUNS
+from hourglass.workflow.schedules import UNLIMITED_RUNS
 from hourglass.workflow.starting_event import StartingEvent
 
 CATCH_UP_S = 24_000
@@ -28,7 +28,7 @@ class Limits:
 
     per_day_wei: int
     max_gas_price_wei: int
-    runs: int = ALL_RUNS
+    runs: int = UNLIMITED_RUNS
 
     def as_tuple(self) -> tuple[int, int, int]:
         """Return the limits as a tuple for ABI encoding."""
@@ -102,7 +102,7 @@ class Overview:
     """False if the workflow is not known to be registered by `creator`."""
 
     @property
-    def is_own(self) -> bool:
+    def is_creator_owned(self) -> bool:
         """True if the schedule's owner is the account that registered its workflow."""
         return self.owner == self.creator and self.is_registered
 
@@ -126,7 +126,7 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class Begun:
+class StartedExecution:
     """An execution that an event schedule started."""
 
     schedule: Address
@@ -155,7 +155,7 @@ class EventSchedule:
 
 
 @dataclass(frozen=True, slots=True)
-class Happened:
+class EventScan:
     """The occurrences found by one scan for trigger events, and the block range that was scanned."""
 
     through: BlockNumber
@@ -177,7 +177,7 @@ class Schedules(Protocol):
         """Return the aggregators on the state machine's allowlist."""
         ...
 
-    async def served(self, for_events: bool) -> tuple[Overview, ...]:
+    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
         """Return the event schedules or the time-based schedules to serve, highest priority first.
 
         Schedules owned by their workflow's creator come first, then the others by deposit. Anyone can create any number
@@ -185,7 +185,7 @@ class Schedules(Protocol):
         """
         ...
 
-    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+    async def read_overviews(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
         """Read the current state of the given schedules, which must all be of the type that `for_events` selects."""
         ...
 
@@ -193,18 +193,18 @@ class Schedules(Protocol):
         """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
         ...
 
-    async def happened(self, waiting: tuple[EventSchedule, ...], since: BlockNumber | None) -> Happened:
+    async def scan_events(self, waiting: tuple[EventSchedule, ...], since: BlockNumber | None) -> EventScan:
         """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None.
 
         If a schedule has very many events, only the first ones are returned, and `through` is the last block scanned.
         """
         ...
 
-    async def begun(self, waiting: tuple[EventSchedule, ...], starter: Address) -> tuple[Begun, ...]:
+    async def started_executions(self, waiting: tuple[EventSchedule, ...], starter: Address) -> tuple[StartedExecution, ...]:
         """Return the executions that `starter` started for these schedules within `CATCH_UP_S`, whether paid or not."""
         ...
 
-    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
         """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         ...
 

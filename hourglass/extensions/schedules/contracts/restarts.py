@@ -8,26 +8,26 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import Read, in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, wide_ranges
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.extensions.schedules.contracts.calls import replacement, restart
+from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.starting_event import StartingEvent, event_in, shortened
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, hash_if_oversized
 
-MOST_STARTS = 3
+MAX_PAID_STARTS = 3
 """Maximum number of executions per event that a schedule pays for.
 
 Executions that started before the event do not count, because operators reject them.
 """
-FIRST_PAUSE_S = 60
+INITIAL_BACKOFF_S = 60
 """Minimum time from the first paid execution's start to a restart. The delay grows tenfold with each restart."""
-MOST_PAGES = 50
+MAX_PAGES = 50
 """Maximum number of block ranges searched per call for an execution that started before its event."""
-MAX_REMEMBERED = 10_000
+CACHE_SIZE = 10_000
 
 Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
 """Simulates a schedule's calldata, and returns the call to send or the reason why it would fail."""
@@ -38,15 +38,15 @@ class EventRestarts:
     """Prepares restarts for event schedules. Its only state is a cache of data that can be read again from the chain."""
 
     _events: BoundedCache[ExecutionId, StartingEvent | None] = field(
-        default_factory=lambda: BoundedCache(MAX_REMEMBERED)
+        default_factory=lambda: BoundedCache(CACHE_SIZE)
     )
     """The event that triggered each execution."""
     _searched_to: BoundedCache[Occurrence, BlockNumber] = field(
-        default_factory=lambda: BoundedCache(MAX_REMEMBERED)
+        default_factory=lambda: BoundedCache(CACHE_SIZE)
     )
     """The block at which the backward search for an early start continues."""
 
-    async def prepared(
+    async def prepare_restart(
         self, chain: Chain, occurrence: Occurrence, simulated: Simulate
     ) -> StartOccurrence | NotStarted:
         """Prepare a restart for an event that already has an execution, or return the reason not to. Raises
@@ -61,17 +61,17 @@ class EventRestarts:
             return pending
         is_early, paid = not starts, sum(map(_is_paid_for, starts))
         is_running = execution.status is ExecutionStatus.RUNNING
-        if paid >= MOST_STARTS or not (is_running or await _deserves_restart(chain, execution, is_early)):
+        if paid >= MAX_PAID_STARTS or not (is_running or await _should_restart(chain, execution, is_early)):
             return replace(already_started, may_restart=is_running)
-        if paid and execution.as_of < execution.started_at + FIRST_PAUSE_S * 10 ** (paid - 1):
+        if paid and execution.as_of < execution.started_at + INITIAL_BACKOFF_S * 10 ** (paid - 1):
             return pending
         # A running execution may be past its deadline: aggregators time out third parties' executions last.
-        ready = await simulated(restart(execution.execution_id))
+        ready = await simulated(encode_restart(execution.execution_id))
         if not is_running or isinstance(ready, StartOccurrence):
             return ready
         if is_early or (not _is_paid_for(starts[-1]) and await _has_stream(chain, execution)):
             # Schedules of earlier releases revert here, and are restarted once the execution has failed.
-            ready = await simulated(replacement(execution.execution_id))
+            ready = await simulated(encode_replace(execution.execution_id))
             if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID:
                 return ready
         return pending
@@ -80,8 +80,8 @@ class EventRestarts:
         """Return the schedule's `Started` logs for the event, from the event's block on."""
         read, head = _starts_reader(chain, occurrence), (await chain.head()).number
         found: list[ChainLog] = []
-        async for _, logs in in_ranges(read, BlockNumber(occurrence.at), head, size=wide_ranges()):
-            found += [log for log in logs if await self._is_for(chain, log, occurrence)]
+        async for _, logs in read_in_ranges(read, BlockNumber(occurrence.at), head, size=wide_ranges()):
+            found += [log for log in logs if await self._matches_occurrence(chain, log, occurrence)]
         return found
 
     async def _early_start(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
@@ -89,17 +89,17 @@ class EventRestarts:
         read, pages = _starts_reader(chain, occurrence), 0
         first = await chain.start_block()
         last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
-        async for start, logs in in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
+        async for start, logs in read_in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
             for log in reversed(logs):
-                if await self._is_for(chain, log, occurrence):
+                if await self._matches_occurrence(chain, log, occurrence):
                     return ExecutionId(log.topics[2])
             pages += 1
-            if pages == MOST_PAGES:
+            if pages == MAX_PAGES:
                 self._searched_to[occurrence] = BlockNumber(start - 1)
                 break
         return None
 
-    async def _is_for(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
+    async def _matches_occurrence(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
         """Return True if the `Started` log belongs to this occurrence's event. A transaction can emit many events."""
         execution_id, event = ExecutionId(started.topics[2]), occurrence.event
         assert event is not None
@@ -107,8 +107,8 @@ class EventRestarts:
             execution = await chain.execution(execution_id)
             if execution is None:
                 return False
-            self._events[execution_id] = event_in(execution.payload)
-        return self._events[execution_id] == shortened(event)
+            self._events[execution_id] = decode_event_payload(execution.payload)
+        return self._events[execution_id] == hash_if_oversized(event)
 
 
 def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
@@ -127,7 +127,7 @@ async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
     return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
 
 
-async def _deserves_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
+async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
     """Return False if the owner cancelled the execution, or if it completed as its workflow intends."""
     if ended.status is not ExecutionStatus.COMPLETED:
         return ended.status is ExecutionStatus.FAILED

@@ -10,19 +10,19 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.extensions.schedules.contracts.port import Overview, Run
 from hourglass.reasons import Reason
 
-PATIENCE_S = 120
+UNSERVED_GRACE_S = 120
 """Grace period before a due occurrence is reported as unserved. An aggregator should have started it by then."""
-WARN_S = 3 * 86_400
+LOW_DEPOSIT_WARNING_S = 3 * 86_400
 """Warn if the deposit is estimated to run out within this many seconds."""
-DIGITS = 4
-LAST_S = 253_402_300_799
+SIGNIFICANT_DIGITS = 4
+MAX_TIMESTAMP = 253_402_300_799
 """The largest Unix timestamp that Python's `datetime` can represent."""
 WEI_PER_GWEI = 10**9
-MAKE_AGAIN = (
+RECREATE_ADVICE = (
     "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
     "their deposit. Then remove the old schedule with `hourglass schedule delete`."
 )
-REFUSAL = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
+CONTRACT_ERROR_PATTERN = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +46,14 @@ class PossibleStart:
 
     def __str__(self) -> str:
         return (
-            f"the occurrence of {time(self.since)}"
+            f"the occurrence of {format_time(self.since)}"
             if self.block is None
             else f"the event of block {self.block}"
         )
 
 
 @dataclass(frozen=True, slots=True)
-class LeftOut:
+class MissedOccurrence:
     """A schedule's most recent skipped or missed occurrence."""
 
     run: Run
@@ -61,7 +61,7 @@ class LeftOut:
     """The contract error that prevented the start. An empty string means there was no error, and None means unknown."""
 
 
-def left_out(runs: Sequence[Run]) -> Run | None:
+def latest_missed_run(runs: Sequence[Run]) -> Run | None:
     """Return the latest skipped or missed run, or None if later runs have started normally. `runs` is oldest first."""
     if runs and runs[-1].outcome == "skipped":
         return runs[-1]
@@ -69,31 +69,31 @@ def left_out(runs: Sequence[Run]) -> Run | None:
     return next((run for run in runs[-2:-1] if run.outcome == "missed"), None)
 
 
-def standing(
+def describe_schedule(
     schedule: Overview,
     now: int,
     due: PossibleStart | None = None,
     refusal: str = "",
-    before: LeftOut | None = None,
+    before: MissedOccurrence | None = None,
 ) -> ScheduleStatus:
     """Describe the schedule's status, and add a warning if its deposit is about to run out.
 
     `refusal` is the contract error that prevents a start, if any. `before` is the latest skipped or missed occurrence.
     """
-    found = _standing(schedule, now, due, refusal, before)
-    if not runs_dry(schedule, now) or found.cause is not None:
+    found = _describe_state(schedule, now, due, refusal, before)
+    if not is_deposit_low(schedule, now) or found.cause is not None:
         return found
-    deposit, until = ether(schedule.balance_wei), time(schedule.lasts_until or now)
+    deposit, until = format_ether(schedule.balance_wei), format_time(schedule.lasts_until or now)
     return ScheduleStatus(
         f"{found.sentence} Its deposit of {deposit} lasts until about {until}.",
         Reason.SCHEDULE_RUNS_DRY,
-        _add_to(schedule),
+        _deposit_advice(schedule),
     )
 
 
-def runs_dry(schedule: Overview, now: int) -> bool:
+def is_deposit_low(schedule: Overview, now: int) -> bool:
     """Return True if the schedule is active and its deposit is estimated to run out within three days."""
-    return is_active(schedule) and schedule.lasts_until is not None and schedule.lasts_until <= now + WARN_S
+    return is_active(schedule) and schedule.lasts_until is not None and schedule.lasts_until <= now + LOW_DEPOSIT_WARNING_S
 
 
 def is_active(schedule: Overview) -> bool:
@@ -102,8 +102,8 @@ def is_active(schedule: Overview) -> bool:
     return has_runs and not schedule.is_paused and (schedule.is_for_events or schedule.next_at is not None)
 
 
-def _standing(
-    schedule: Overview, now: int, due: PossibleStart | None, refusal: str, before: LeftOut | None
+def _describe_state(
+    schedule: Overview, now: int, due: PossibleStart | None, refusal: str, before: MissedOccurrence | None
 ) -> ScheduleStatus:
     name = f"The schedule of {schedule.workflow!r}"
     if schedule.is_paused:
@@ -112,29 +112,29 @@ def _standing(
     if not is_active(schedule):
         left = (
             f"`hourglass schedule delete {schedule.schedule}` returns the rest of its deposit: "
-            f"{ether(schedule.balance_wei)}."
+            f"{format_ether(schedule.balance_wei)}."
         )
         ended = f"{name} has ended and will not start any more executions."
         return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
     if refusal:
-        found = explained(refusal, schedule)
+        found = explain_contract_error(refusal, schedule)
         problem = "cannot start executions" if due is None else f"has not started {due}"
         return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
     if schedule.balance_wei == 0:
         return ScheduleStatus(
             f"{name} has no deposit, so it cannot start executions.",
             Reason.SCHEDULE_UNPAID,
-            _add_to(schedule),
+            _deposit_advice(schedule),
         )
     if not schedule.can_pay:
         underfunded = (
-            f"{name} cannot start executions: its deposit of {ether(schedule.balance_wei)} does not cover the cost "
+            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not cover the cost "
             "of a start."
         )
-        return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _add_to(schedule))
-    if due is not None and now - due.since > PATIENCE_S:
+        return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
+    if due is not None and now - due.since > UNSERVED_GRACE_S:
         unserved = Reason.SCHEDULE_UNSERVED
         return ScheduleStatus(
             f"{name} could start {due}, but no aggregator has sent the transaction.",
@@ -143,28 +143,28 @@ def _standing(
         )
     if due is not None:
         return ScheduleStatus(f"{name} is about to start {due}.")
-    if schedule.next_at is not None and schedule.next_at < now - PATIENCE_S:
+    if schedule.next_at is not None and schedule.next_at < now - UNSERVED_GRACE_S:
         unserved = Reason.SCHEDULE_UNSERVED
-        missed = f"{name} has missed the occurrence of {time(schedule.next_at)}: nobody started it in time."
+        missed = f"{name} has missed the occurrence of {format_time(schedule.next_at)}: nobody started it in time."
         return ScheduleStatus(missed, unserved, unserved.advice)
-    waiting_sentence = f"{name} waits for {_next(schedule)}"
+    waiting_sentence = f"{name} waits for {_describe_next_trigger(schedule)}"
     if before is not None:
-        return _left_out(schedule, waiting_sentence, before)
-    if schedule.awaits is not None and schedule.awaits.at_least is None and not schedule.is_own:
+        return _describe_missed(schedule, waiting_sentence, before)
+    if schedule.awaits is not None and schedule.awaits.at_least is None and not schedule.is_creator_owned:
         later = (
             "This schedule reimburses a start only after a result, so aggregators limit its concurrent "
             "executions."
         )
-        return ScheduleStatus(f"{waiting_sentence}. {later}", Reason.SCHEDULE_UNPAID, MAKE_AGAIN)
+        return ScheduleStatus(f"{waiting_sentence}. {later}", Reason.SCHEDULE_UNPAID, RECREATE_ADVICE)
     return ScheduleStatus(f"{waiting_sentence}.")
 
 
-def _left_out(schedule: Overview, waiting_sentence: str, before: LeftOut) -> ScheduleStatus:
+def _describe_missed(schedule: Overview, waiting_sentence: str, before: MissedOccurrence) -> ScheduleStatus:
     run = before.run
     if run.execution_id is not None:
         execution = f"0x{run.execution_id.hex()}"
         return ScheduleStatus(
-            f"{waiting_sentence}; the occurrence of {time(run.at)} was skipped because execution {execution} "
+            f"{waiting_sentence}; the occurrence of {format_time(run.at)} was skipped because execution {execution} "
             "was still running.",
             Reason.NOT_DUE,
             f'`hourglass why {execution}` explains the delay. Set `overlap` to "wait" or "start" to avoid skipping '
@@ -172,10 +172,10 @@ def _left_out(schedule: Overview, waiting_sentence: str, before: LeftOut) -> Sch
         )
     cause = ScheduleStatus("nobody started it in time", Reason.SCHEDULE_UNSERVED)
     if before.refusal:
-        cause = explained(before.refusal, schedule)
+        cause = explain_contract_error(before.refusal, schedule)
     elif before.refusal is not None:
         cause = ScheduleStatus("it could have been started, but no aggregator did", Reason.SCHEDULE_UNSERVED)
-    span = f"from {time(run.at)} until {time((run.until or run.at) - 1)}"
+    span = f"from {format_time(run.at)} until {format_time((run.until or run.at) - 1)}"
     return ScheduleStatus(
         f"{waiting_sentence}; the occurrences {span} were missed: {cause.sentence}.",
         cause.cause,
@@ -183,25 +183,25 @@ def _left_out(schedule: Overview, waiting_sentence: str, before: LeftOut) -> Sch
     )
 
 
-def _next(schedule: Overview) -> str:
+def _describe_next_trigger(schedule: Overview) -> str:
     if schedule.is_for_events:
         return f"the next {schedule.starts}"
-    return "its next occurrence" + (f", at {time(schedule.next_at)}" if schedule.next_at else "")
+    return "its next occurrence" + (f", at {format_time(schedule.next_at)}" if schedule.next_at else "")
 
 
-def explained(refusal: str, schedule: Overview) -> ScheduleStatus:
+def explain_contract_error(refusal: str, schedule: Overview) -> ScheduleStatus:
     """Convert a contract error to a sentence fragment, a reason code and advice."""
-    matched = REFUSAL.fullmatch(refusal)
+    matched = CONTRACT_ERROR_PATTERN.fullmatch(refusal)
     name, fields = (matched[1], matched[2].split(", ", 1)) if matched else (refusal, [])
     limit = f"`hourglass schedule limit {schedule.schedule}"
     match name, fields:
         case "DepositTooSmall", [needed, left]:
-            costs = f"a start costs {ether(int(needed))}, but its deposit holds {ether(int(left))}"
-            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _add_to(schedule))
+            costs = f"a start costs {format_ether(int(needed))}, but its deposit holds {format_ether(int(left))}"
+            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
         case "DailyLimitReached", [maximum, wanted]:
             return ScheduleStatus(
-                f"its daily limit is {ether(int(maximum))}, and another start would raise today's spending to "
-                f"{ether(int(wanted))}",
+                f"its daily limit is {format_ether(int(maximum))}, and another start would raise today's spending to "
+                f"{format_ether(int(wanted))}",
                 Reason.SCHEDULE_UNPAID,
                 f"The schedule resumes tomorrow (UTC). To raise the limit, run {limit} --per-day …`.",
             )
@@ -216,7 +216,7 @@ def explained(refusal: str, schedule: Overview) -> ScheduleStatus:
             return ScheduleStatus(
                 f"it has not yet reimbursed {count} starts, because it pays only after a result",
                 Reason.SCHEDULE_UNPAID,
-                MAKE_AGAIN,
+                RECREATE_ADVICE,
             )
         case "StillRunning", [execution]:
             return ScheduleStatus(
@@ -235,18 +235,18 @@ def explained(refusal: str, schedule: Overview) -> ScheduleStatus:
             return ScheduleStatus(f"{reason.summary.rstrip('.')} ({refusal})", reason, reason.advice)
 
 
-def time(at: int) -> str:
+def format_time(at: int) -> str:
     """Format a Unix timestamp in UTC. Handles years after 9999, because anyone can schedule such a date."""
-    if at > LAST_S:
+    if at > MAX_TIMESTAMP:
         return "after the year 9999"
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def ether(wei: int) -> str:
+def format_ether(wei: int) -> str:
     """Format an amount of wei as ether, rounded down to four significant digits."""
-    precision = 10 ** max(0, len(str(wei)) - DIGITS)
-    return ETHER.shown(wei // precision * precision)
+    precision = 10 ** max(0, len(str(wei)) - SIGNIFICANT_DIGITS)
+    return ETHER.format_amount(wei // precision * precision)
 
 
-def _add_to(schedule: Overview) -> str:
+def _deposit_advice(schedule: Overview) -> str:
     return f"Add funds with `hourglass schedule deposit {schedule.schedule} ETHER`."

@@ -8,21 +8,21 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, Overview, Run
 from hourglass.extensions.schedules.contracts.status import (
-    LeftOut,
+    MissedOccurrence,
     PossibleStart,
     ScheduleStatus,
-    left_out,
-    standing,
+    describe_schedule,
+    latest_missed_run,
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-RUNS = 10
+RECENT_RUNS = 10
 """Number of recent occurrences whose outcome is read."""
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class ScheduleReport:
     """A schedule's state, recent runs and diagnosed status."""
 
     stands: Overview
@@ -31,52 +31,52 @@ class Found:
     standing: ScheduleStatus
 
 
-async def inquire(
+async def diagnose_schedule(
     schedules: EvmSchedules, address: Address, deliveries: EvmDeliveries | None = None
-) -> Found:
+) -> ScheduleReport:
     """Read and diagnose a schedule. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule.
 
     `deliveries` is the contract that records which starters a workflow's creator trusts.
     """
     overview, runs = (
-        await schedules.named(await schedules.one(address)),
-        await schedules.latest_runs(address, RUNS),
+        await schedules.add_trigger_names(await schedules.get_overview(address)),
+        await schedules.latest_runs(address, RECENT_RUNS),
     )
     now = (await schedules.chain.head()).timestamp
     if await schedules.chain.latest_workflow(overview.creator, overview.workflow) is None:
         missing = f"NoWorkflow({overview.creator}, {overview.workflow})"
-        return Found(overview, runs, standing(overview, now, refusal=missing))
+        return ScheduleReport(overview, runs, describe_schedule(overview, now, refusal=missing))
     # Simulate from a funded account, because the endpoint rejects unfunded senders before it runs the call.
     sender = next(iter(await schedules.aggregators()), overview.owner)
-    occurrence, due = await _due(schedules, overview, now)
+    occurrence, due = await _latest_due_occurrence(schedules, overview, now)
     if occurrence is not None and not overview.is_paused:
         authorization = Authorization(schedules.chain, EvmInitiators(schedules.chain, deliveries, schedules))
         if (rejection := await check_upstream(authorization, overview.creator, occurrence)) is not None:
-            status = standing(overview, now)
+            status = describe_schedule(overview, now)
             if status.cause is None:
                 sentence = (
                     f"{status.sentence} The latest event will not start an execution. {rejection.detail}"
                 )
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
-            return Found(overview, runs, status)
+            return ScheduleReport(overview, runs, status)
         ready = await schedules.prepare(occurrence, sender)
         if not isinstance(ready, NotStarted):
-            return Found(overview, runs, standing(overview, now, due))
+            return ScheduleReport(overview, runs, describe_schedule(overview, now, due))
         if not ready.is_over:
-            return Found(overview, runs, standing(overview, now, due, ready.detail))
-    missed = None if overview.is_for_events else left_out(runs)
+            return ScheduleReport(overview, runs, describe_schedule(overview, now, due, ready.detail))
+    missed = None if overview.is_for_events else latest_missed_run(runs)
     if missed is None:
-        return Found(overview, runs, standing(overview, now))
-    refusal = None if missed.until is None else await schedules.refused_at(address, missed.until - 1, sender)
-    return Found(overview, runs, standing(overview, now, before=LeftOut(missed, refusal)))
+        return ScheduleReport(overview, runs, describe_schedule(overview, now))
+    refusal = None if missed.until is None else await schedules.past_failure_reason(address, missed.until - 1, sender)
+    return ScheduleReport(overview, runs, describe_schedule(overview, now, before=MissedOccurrence(missed, refusal)))
 
 
-async def _due(
+async def _latest_due_occurrence(
     schedules: EvmSchedules, overview: Overview, now: int
 ) -> tuple[Occurrence | None, PossibleStart | None]:
     """Return the latest occurrence that may still need to be started, or `(None, None)`."""
     if overview.awaits is not None:
-        happened = await schedules.happened((overview.awaits,), None)
+        happened = await schedules.scan_events((overview.awaits,), None)
         if not happened.occurrences:
             return None, None
         latest = happened.occurrences[-1]

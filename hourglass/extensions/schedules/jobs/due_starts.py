@@ -3,13 +3,13 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from aggregator.leader_rotation import START, Progress, WorkState
-from hourglass.extensions.schedules.contracts.port import EventSchedule, Happened, Occurrence
+from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
+from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-SETTLED_LOOKS = 3
+CHECKS_UNTIL_FINAL = 3
 """Number of checks (about 150 s) after which an event's start is treated as safe from reorgs and can be dropped."""
-MOST_FOLLOWED = 1_000
+MAX_RECHECKED_STARTS = 1_000
 """Maximum number of started events per schedule that are kept for rechecking."""
 
 
@@ -18,7 +18,7 @@ class DueStart:
     """An occurrence for which an execution is to be started."""
 
     occurrence: Occurrence
-    progress: Progress
+    progress: RetryState
     may_restart: bool = False
     """True if the started execution can still fail without a result, which would cause a restart."""
 
@@ -28,9 +28,9 @@ class DueStart:
         return self.progress.state is WorkState.SENT
 
     @property
-    def is_settled(self) -> bool:
+    def is_final(self) -> bool:
         """True if the start is final: it is safe from reorgs and cannot need a restart."""
-        return self.is_started and not self.may_restart and self.progress.looks >= SETTLED_LOOKS
+        return self.is_started and not self.may_restart and self.progress.rechecks >= CHECKS_UNTIL_FINAL
 
 
 @dataclass(slots=True)
@@ -43,11 +43,11 @@ class DueStarts:
         """Iterate over all tracked occurrences, whether started or not."""
         return (start for starts in self.by_schedule.values() for start in starts.values())
 
-    def waiting(self, schedule: Address) -> int:
+    def count_waiting(self, schedule: Address) -> int:
         """Count the schedule's occurrences that have not been started."""
         return sum(not start.is_started for start in self.by_schedule.get(schedule, {}).values())
 
-    def take_times(self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
+    def update_timed(self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
         """Replace the due occurrence of each given time-based schedule, keeping starts that are in flight.
 
         Returns True if any of these schedules has a tracked occurrence.
@@ -55,15 +55,17 @@ class DueStarts:
         due_at, has_any = {occurrence.schedule: occurrence for occurrence in due}, False
         for schedule in schedules:
             known = self.by_schedule.pop(schedule, {})
-            found = {occurrence: start for occurrence, start in known.items() if start.progress.is_under_way}
+            found = {occurrence: start for occurrence, start in known.items() if start.progress.is_in_flight}
             if (occurrence := due_at.get(schedule)) is not None:
-                found[occurrence] = known.get(occurrence) or DueStart(occurrence, Progress(now, START))
+                found[occurrence] = known.get(occurrence) or DueStart(
+                    occurrence, RetryState(now, SCHEDULE_RETRY_POLICY)
+                )
             if found:
                 self.by_schedule[schedule], has_any = found, True
         return has_any
 
-    def take_events(
-        self, schedule: EventSchedule, first: BlockNumber, happened: Happened, now: float
+    def merge_events(
+        self, schedule: EventSchedule, first: BlockNumber, happened: EventScan, now: float
     ) -> bool:
         """Merge a scan of a schedule's events from block `first` on. Return True if the schedule has tracked
         occurrences.
@@ -75,29 +77,29 @@ class DueStarts:
         kept = {
             occurrence: start
             for occurrence, start in known.items()
-            if start.progress.is_under_way
+            if start.progress.is_in_flight
             or occurrence in found
             or (
                 occurrence.at >= schedule.since
                 and not first <= occurrence.at <= happened.through
-                and not start.is_settled
+                and not start.is_final
             )
         }
         started_earlier = [
             occurrence for occurrence, start in kept.items() if start.is_started and occurrence not in found
         ]
-        for occurrence in started_earlier[:-MOST_FOLLOWED]:
+        for occurrence in started_earlier[:-MAX_RECHECKED_STARTS]:
             del kept[occurrence]
         if kept := kept | {
-            occurrence: DueStart(occurrence, Progress(now, START))
+            occurrence: DueStart(occurrence, RetryState(now, SCHEDULE_RETRY_POLICY))
             for occurrence in found
             if occurrence not in kept
         }:
             self.by_schedule[schedule.address] = kept
         return bool(kept)
 
-    def keep(self, schedules: Collection[Address]) -> None:
+    def retain_schedules(self, schedules: Collection[Address]) -> None:
         """Drop the occurrences of all schedules that are not in `schedules`, unless a start is in flight."""
         for removed in self.by_schedule.keys() - schedules:
-            if not any(start.progress.is_under_way for start in self.by_schedule[removed].values()):
+            if not any(start.progress.is_in_flight for start in self.by_schedule[removed].values()):
                 del self.by_schedule[removed]

@@ -6,22 +6,22 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 
-from aggregator.leader_rotation import insist
-from hourglass.chain.block_time import SETTLED, Span
-from hourglass.extensions.schedules.contracts.port import Happened, Overview, Schedules
+from aggregator.leader_rotation import retry_forever
+from hourglass.chain.block_time import SETTLED_SPAN, Span
+from hourglass.extensions.schedules.contracts.port import EventScan, Overview, Schedules
 from hourglass.extensions.schedules.jobs.due_starts import DueStarts
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-REPLACEABLE = Span(SETTLED.seconds, 256)
+REORG_WINDOW = Span(SETTLED_SPAN.seconds, 256)
 """The recent blocks that each poll scans again, because a reorg could still replace them."""
-MANY = 100
+MAX_RESCANNED_EVENTS = 100
 """Maximum number of events that each poll reads again. If there are more, the rescanned block range shrinks."""
-MOST_WAITING = 200
+MAX_WAITING_EVENTS = 200
 """Polling for a schedule pauses while this many of its events are waiting to be started."""
-AT_ONCE = 8
+THIRD_PARTY_CONCURRENCY = 8
 """Concurrency limit for scans of third-party schedules. Schedules of workflow creators are not limited."""
 
-NextLook = Callable[[object], Awaitable[object]]
+WaitForChange = Callable[[object], Awaitable[object]]
 """Waits until the chain or the schedule list has changed since the given token, and returns a new token."""
 
 
@@ -31,14 +31,16 @@ class EventReader:
 
     schedules: Schedules
     starts: DueStarts
-    next_look: NextLook
-    news: asyncio.Event
+    wait_for_change: WaitForChange
+    wakeup: asyncio.Event
     """Set when a poll finds events, to wake the start job."""
     block_s: Callable[[], float]
     _watched: dict[Address, Overview] = field(default_factory=dict)
     _followed: set[Address] = field(default_factory=set)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
-    _strangers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(AT_ONCE))
+    _third_party_limit: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(THIRD_PARTY_CONCURRENCY)
+    )
 
     def watch(self, schedules: Iterable[Overview]) -> None:
         """Replace the set of watched schedules."""
@@ -59,30 +61,30 @@ class EventReader:
 
     async def _follow(self, schedule: Address) -> None:
         since: BlockNumber | None = None
-        poll_token = await self.next_look(None)
+        poll_token = await self.wait_for_change(None)
         while (overview := self._watched.get(schedule)) is not None:
             assert overview.awaits is not None
-            if self.starts.waiting(schedule) < MOST_WAITING:
+            if self.starts.count_waiting(schedule) < MAX_WAITING_EVENTS:
                 read = partial(self._read, overview, since)
-                happened = await insist(read, what="events for schedules", schedule=str(schedule))
+                happened = await retry_forever(read, what="events for schedules", schedule=str(schedule))
                 first = happened.first if since is None else since
-                if self.starts.take_events(
+                if self.starts.merge_events(
                     overview.awaits, first, happened, asyncio.get_running_loop().time()
                 ):
-                    self.news.set()
-                since = _read_again(happened, self.block_s())
-            poll_token = await self.next_look(poll_token)
+                    self.wakeup.set()
+                since = _next_scan_start(happened, self.block_s())
+            poll_token = await self.wait_for_change(poll_token)
         self._followed.discard(schedule)
 
-    async def _read(self, overview: Overview, since: BlockNumber | None) -> Happened:
+    async def _read(self, overview: Overview, since: BlockNumber | None) -> EventScan:
         assert overview.awaits is not None
-        async with nullcontext() if overview.is_own else self._strangers:
-            return await self.schedules.happened((overview.awaits,), since)
+        async with nullcontext() if overview.is_creator_owned else self._third_party_limit:
+            return await self.schedules.scan_events((overview.awaits,), since)
 
 
-def _read_again(happened: Happened, block_s: float) -> BlockNumber:
+def _next_scan_start(happened: EventScan, block_s: float) -> BlockNumber:
     """Return the first block of the next scan. It overlaps the last scan, because a reorg may have replaced blocks."""
-    first = max(0, happened.through - REPLACEABLE.blocks(block_s))
-    if len(happened.occurrences) > MANY:
-        first = max(first, happened.occurrences[-MANY].at + 1)
+    first = max(0, happened.through - REORG_WINDOW.blocks(block_s))
+    if len(happened.occurrences) > MAX_RESCANNED_EVENTS:
+        first = max(first, happened.occurrences[-MAX_RESCANNED_EVENTS].at + 1)
     return BlockNumber(first)

@@ -12,104 +12,110 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import PAYMENT, Progress
+from aggregator.leader_rotation import PAYMENT_RETRY_POLICY, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.calls import Receipt
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.port import Begun, EventSchedule, NotStarted, Schedules
+from hourglass.extensions.schedules.contracts.port import (
+    EventSchedule,
+    NotStarted,
+    Schedules,
+    StartedExecution,
+)
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
-MOST_UNPAID = 5
+MAX_UNPAID_STARTS = 5
 """Maximum number of unpaid starts for a third party's first-release schedule, whose owner can withdraw the deposit."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True, eq=False)
-class OwedPayment:
+class PendingPayment:
     """The reimbursement that a schedule may owe for one start."""
 
-    begun: Begun
-    progress: Progress
+    begun: StartedExecution
+    progress: RetryState
     is_paid: bool = False
 
 
 @dataclass(eq=False, kw_only=True)
-class PaymentWork(Work[OwedPayment]):
+class PaymentWork(Work[PendingPayment]):
     """Claims this aggregator's reimbursements. Each aggregator claims its own, so there is no leader rotation."""
 
-    at_once = 32
+    max_concurrency = 32
 
     name: str = "payments"
     schedules: Schedules
     send: SendCall
-    owed: dict[Begun, OwedPayment] = field(default_factory=dict)
+    owed: dict[StartedExecution, PendingPayment] = field(default_factory=dict)
     _watched: tuple[EventSchedule, ...] = ()
-    _listed: asyncio.Event = field(default_factory=asyncio.Event)
+    _needs_refresh: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def unpaid(self, schedule: Address) -> int:
+    def count_unpaid(self, schedule: Address) -> int:
         """Count the recent starts that the schedule has not reimbursed."""
         return sum(
             payment.begun.schedule == schedule and not payment.is_paid for payment in self.owed.values()
         )
 
-    def expect(self, schedule: Address, receipt: Receipt) -> None:
+    def record_start(self, schedule: Address, receipt: Receipt) -> None:
         """Record that the schedule owes a reimbursement for the start in `receipt`."""
         for logged in receipt.events:
             if isinstance(logged.event, WorkflowExecutionStarted):
-                begun = Begun(schedule, logged.event.execution_id)
-                self.owed.setdefault(begun, OwedPayment(begun, Progress(self.now, PAYMENT)))
+                begun = StartedExecution(schedule, logged.event.execution_id)
+                self.owed.setdefault(begun, PendingPayment(begun, RetryState(self.now, PAYMENT_RETRY_POLICY)))
 
     def watch(self, schedules: Iterable[EventSchedule]) -> None:
         """Set the schedules to watch, and trigger a refresh of their outstanding payments."""
         self._watched = tuple(schedules)
-        self._listed.set()
+        self._needs_refresh.set()
 
-    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background task that reads starts and payments from the chain."""
         return (self._follow(),)
 
     async def _follow(self) -> None:
         while True:
-            await self._listed.wait()
-            self._listed.clear()
+            await self._needs_refresh.wait()
+            self._needs_refresh.clear()
             if self._watched:
-                await self._look()
+                await self._refresh()
 
-    async def _look(self) -> None:
+    async def _refresh(self) -> None:
         try:
-            begun = dict.fromkeys(await self.schedules.begun(self._watched, self.turns.me))
+            begun = dict.fromkeys(await self.schedules.started_executions(self._watched, self.turns.me))
         except ChainError as error:
             log.debug("schedules are asked for payments later", reason=error.reason.code, detail=error.detail)
             return
         kept = {
             started: owed
             for started, owed in self.owed.items()
-            if not owed.progress.looks and started not in begun
+            if not owed.progress.rechecks and started not in begun
         }
         unpaid = (started for started in begun if not started.is_paid)
         self.owed = kept | {
-            started: self.owed.get(started) or OwedPayment(started, Progress(self.now, PAYMENT))
+            started: self.owed.get(started)
+            or PendingPayment(started, RetryState(self.now, PAYMENT_RETRY_POLICY))
             for started in unpaid
         }
         for owed in self.owed.values():
             # The payment has no `Paid` log, so a reorg may have removed it. Treat it as unpaid once its recheck is due.
             owed.is_paid = owed.is_paid and owed.progress.next_try > self.now
-        self.news.set()
+        self.wakeup.set()
 
-    def due(self) -> Iterable[OwedPayment]:
+    def due(self) -> Iterable[PendingPayment]:
         """Return all outstanding payments."""
         return self.owed.values()
 
-    async def do(self, payment: OwedPayment) -> None:
+    async def do(self, payment: PendingPayment) -> None:
         """Claim a payment. Retry later if the execution has no result yet or the schedule cannot pay."""
         ready = await self.schedules.prepare_payment(payment.begun, self.turns.me)
         if isinstance(ready, NotStarted) and not ready.is_over:
-            payment.progress.refused(self.now, ready.detail)
+            payment.progress.record_rejection(self.now, ready.detail)
             return
         if not isinstance(ready, NotStarted) and not self.stopping.is_set():
             await self.send(ready)
             payment.is_paid = True
-        payment.progress.done(self.now)
+        payment.progress.mark_done(self.now)

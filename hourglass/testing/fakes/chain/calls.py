@@ -44,18 +44,18 @@ from hourglass.testing.fakes.chain.cover_state import COVER
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, perform_delivery_call
 from hourglass.testing.fakes.chain.rules import (
     ExecutionPeriod,
-    refusal,
-    require_about,
     require_bn254,
+    require_certificate_matches,
     require_quorum,
     require_signed,
+    revert_error,
     table_to_pin,
     verified_weights,
 )
 from hourglass.testing.fakes.chain.schedule_rules import ScheduleCall
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
-from hourglass.testing.fakes.chain.task_rules import answered
-from hourglass.testing.fakes.chain.transitions import Progress
+from hourglass.testing.fakes.chain.task_rules import apply_submit_result
+from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow import abi
 from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, decode_contract_approval
 from hourglass.workflow.chain_reads import ContractError
@@ -81,7 +81,7 @@ from hourglass.workflow.execution import (
     ExecutionState,
     ExecutionStatus,
     PhaseStatus,
-    startable,
+    startable_phases,
 )
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -97,7 +97,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, ROUNDS_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, SPECULATIVE_ROUND_COUNT
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import Facts, TriggerDataError, holds
 from hourglass.workflow.validation import validate
@@ -109,7 +109,7 @@ ONLY_ROUND = Round(0)
 
 
 @dataclass(slots=True)
-class Performance(Progress):
+class CallExecutor(CallState):
     """Executes one call on a copy of the contract state. The caller keeps the changes only if `perform` returns."""
 
     def perform(self, call: Call) -> None:
@@ -124,9 +124,9 @@ class Performance(Progress):
             case SubmitPhaseResult():
                 self._submit(call)
             case SubmitTaskResult():
-                self.state = answered(self.state, self.home, self.block, self.sender, call)
+                self.state = apply_submit_result(self.state, self.home, self.block, self.sender, call)
             case Batch(calls):
-                self._each(calls)
+                self._execute_batch(calls)
             case CheckPhaseTimeout(execution, phase_index):
                 self._time_out(execution, phase_index)
             case Trigger():
@@ -142,20 +142,20 @@ class Performance(Progress):
             case CallContract(to=to, data=data) if to == DELIVERIES:
                 perform_delivery_call(self, data)
             case CallContract(to=to) if to == SCHEDULES or to in self.state.schedules:
-                ScheduleCall(self, self._perform_as, to).performed(call)
+                ScheduleCall(self, self._perform_as, to).execute(call)
             case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
-                CoverCall(self, self._perform_as).performed(call)
+                CoverCall(self, self._perform_as).execute(call)
             case CallContract():
                 pass  # The fake has no code at other addresses, so the call is a no-op.
 
     def _perform_as(self, sender: Address, call: Call) -> None:
         """Execute an internal call to the state machine with the given sender."""
-        inner_call = Performance(self.home, self.state, self.block, sender, contracts=self.contracts)
+        inner_call = CallExecutor(self.home, self.state, self.block, sender, contracts=self.contracts)
         inner_call.perform(call)
         self.state = inner_call.state
         self.events += inner_call.events
 
-    def _each(self, calls: Sequence[Call]) -> None:
+    def _execute_batch(self, calls: Sequence[Call]) -> None:
         for index, call in enumerate(calls):
             try:
                 self._perform_as(self.sender, call)
@@ -167,7 +167,7 @@ class Performance(Progress):
     def _register(self, call: RegisterWorkflow) -> None:
         self._require_unpaused()
         if self.sender not in self.state.creators:
-            raise refusal("AccessControlUnauthorizedAccount", self.sender, "WORKFLOW_CREATOR_ROLE")
+            raise revert_error("AccessControlUnauthorizedAccount", self.sender, "WORKFLOW_CREATOR_ROLE")
         _require_no_value(call.value_wei)
         definition = call.definition
         try:
@@ -177,7 +177,7 @@ class Performance(Progress):
                 raise
             raise RevertedError(error.reason, error.rule, error.detail) from error
         if len(call.authorized_triggers) > MAX_TRIGGERS:
-            raise refusal("TooManyTriggers", MAX_TRIGGERS, len(call.authorized_triggers))
+            raise revert_error("TooManyTriggers", MAX_TRIGGERS, len(call.authorized_triggers))
         version = self.state.versions.get((self.sender, definition.name), 0) + 1
         workflow = RegisteredWorkflow(
             workflow_id(self.home.chain_id, self.home.state_machine, self.sender, definition.name, version),
@@ -203,12 +203,12 @@ class Performance(Progress):
     def _store_hashes_only(self, call: StoreHashesOnly) -> None:
         workflow = self._workflow(call.workflow_id)
         if self.sender != workflow.creator:
-            raise refusal("NotTheCreator", workflow.creator, self.sender)
+            raise revert_error("NotTheCreator", workflow.creator, self.sender)
         if any(execution.workflow_id == call.workflow_id for execution in self.state.executions.values()):
-            raise refusal("WorkflowHasRun")
+            raise revert_error("WorkflowHasRun")
         count = len(workflow.definition.phases)
         if any(index >= count for index in call.phases):
-            raise refusal("PhasesOutOfRange", count)
+            raise revert_error("PhasesOutOfRange", count)
         hash_only = {**self.state.hash_only, call.workflow_id: call.phases}
         self.state = replace(self.state, hash_only=hash_only)
 
@@ -217,7 +217,7 @@ class Performance(Progress):
         _require_no_value(call.value_wei)
         workflow = self._workflow(call.workflow_id)
         if len(call.payload) > MAX_PAYLOAD_BYTES:
-            raise refusal("PayloadTooLarge", MAX_PAYLOAD_BYTES, len(call.payload))
+            raise revert_error("PayloadTooLarge", MAX_PAYLOAD_BYTES, len(call.payload))
         self._require_tables(workflow, lasting=False)
         started = execution_id(
             self.home.chain_id,
@@ -229,36 +229,36 @@ class Performance(Progress):
         )
         timeout = workflow.definition.execution_timeout_s
         span = ExecutionPeriod(self.now, ChainTime(self.now + timeout) if timeout else None)
-        self.state = replace(self.state, spans={**self.state.spans, started: span})
+        self.state = replace(self.state, execution_periods={**self.state.execution_periods, started: span})
         self.emit(WorkflowExecutionStarted(started, call.workflow_id, self.sender, call.payload))
-        for index in startable(self.state.executions[started], workflow.definition):
+        for index in startable_phases(self.state.executions[started], workflow.definition):
             self.start(started, index)
 
     def _cancel(self, execution_id: ExecutionId) -> None:
         execution = self.execution(execution_id)
         _require_running(execution)
         if self.sender != execution.initiator:
-            raise refusal("NotTheInitiator", execution.initiator, self.sender)
+            raise revert_error("NotTheInitiator", execution.initiator, self.sender)
         self.emit(WorkflowCancelled(execution_id, self.sender))
 
     def _set_paused(self, paused: bool) -> None:
         if self.sender not in self.state.pausers:
-            raise refusal("AccessControlUnauthorizedAccount", self.sender, "PAUSER_ROLE")
+            raise revert_error("AccessControlUnauthorizedAccount", self.sender, "PAUSER_ROLE")
         if self.state.paused == paused:
-            raise refusal("EnforcedPause" if paused else "ExpectedPause")
+            raise revert_error("EnforcedPause" if paused else "ExpectedPause")
         self.state = replace(self.state, paused=paused)
 
     def _set_bn254_end(self, last_second: ChainTime) -> None:
         if self.sender != self.home.admin:
-            raise refusal("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+            raise revert_error("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
         require_bn254(self.state, self.now)
         self.state = replace(self.state, bn254_end=last_second)
 
     def _set_max_table_age(self, age_s: int) -> None:
         if self.sender != self.home.admin:
-            raise refusal("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+            raise revert_error("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
         if age_s > MAX_TABLE_AGE_S:
-            raise refusal("TableAgeOutOfRange", MAX_TABLE_AGE_S, age_s)
+            raise revert_error("TableAgeOutOfRange", MAX_TABLE_AGE_S, age_s)
         self.state = replace(self.state, max_table_age_s=age_s)
 
     def _require_tables(self, workflow: RegisteredWorkflow, lasting: bool) -> None:
@@ -270,25 +270,27 @@ class Performance(Progress):
             operator_set = workflow.operator_set(PhaseIndex(index))
             table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
             if lasting and 0 < table.max_staleness_s < phase.timeout_s:
-                raise refusal("TimeoutExceedsStaleness", index, table.max_staleness_s, phase.timeout_s)
+                raise revert_error("TimeoutExceedsStaleness", index, table.max_staleness_s, phase.timeout_s)
 
     # ── Open phases ───────────────────────────────────────────────────────────────────────────────────
 
     def _submit(self, call: SubmitPhaseResult) -> None:
         self._require_unpaused()
-        execution, workflow = self.known(call.execution_id, call.phase_index)
-        started = self._opened(execution, call.phase_index, frozenset({PhaseStatus.ACTIVE}))
+        execution, workflow = self.execution_and_workflow(call.execution_id, call.phase_index)
+        started = self._require_open_phase(execution, call.phase_index, frozenset({PhaseStatus.ACTIVE}))
         definition = workflow.definition.phases[call.phase_index]
         if self.now > started.deadline:
-            raise refusal("DeadlinePassed", started.deadline, self.now)
+            raise revert_error("DeadlinePassed", started.deadline, self.now)
         if len(call.result) > MAX_RESULT_BYTES:
-            raise refusal("ResultTooLarge", MAX_RESULT_BYTES, len(call.result))
-        is_missing = ONLY_ROUND < call.round < FIRST_ROUND_AHEAD and not PLANS[definition.phase_type].rounds
-        if is_missing or call.round >= FIRST_ROUND_AHEAD + ROUNDS_AHEAD:
-            raise refusal("InvalidRound", ONLY_ROUND, call.round)
+            raise revert_error("ResultTooLarge", MAX_RESULT_BYTES, len(call.result))
+        is_missing = (
+            ONLY_ROUND < call.round < FIRST_SPECULATIVE_ROUND and not PLANS[definition.phase_type].rounds
+        )
+        if is_missing or call.round >= FIRST_SPECULATIVE_ROUND + SPECULATIVE_ROUND_COUNT:
+            raise revert_error("InvalidRound", ONLY_ROUND, call.round)
         slot = self._slot(call.execution_id, call.phase_index, started.attempt).in_round(call.round)
         expected = phase_message_hash(slot, started.operator_set, started.inputs_hash, call.result)
-        require_about(call.certificate, started.reference_timestamp, expected)
+        require_certificate_matches(call.certificate, started.reference_timestamp, expected)
         if isinstance(call.certificate, Certificate):
             require_bn254(self.state, self.now)
         require_signed(call.certificate)
@@ -312,19 +314,19 @@ class Performance(Progress):
 
     def _trigger(self, call: Trigger) -> None:
         self._require_unpaused()
-        execution, workflow = self.known(call.execution_id, call.phase_index)
+        execution, workflow = self.execution_and_workflow(call.execution_id, call.phase_index)
         if self.sender not in self.state.trigger_sources | set(workflow.authorized_triggers):
-            raise refusal("NotATriggerSource", self.sender)
+            raise revert_error("NotATriggerSource", self.sender)
         _require_running(execution)
         phase = execution.phase(call.phase_index)
         if phase.status is not PhaseStatus.CONDITIONAL_WAITING or phase.started is None:
-            raise refusal("PhaseNotWaiting", phase.status)
+            raise revert_error("PhaseNotWaiting", phase.status)
         if self.now > phase.started.deadline:
-            raise refusal("DeadlinePassed", phase.started.deadline, self.now)
+            raise revert_error("DeadlinePassed", phase.started.deadline, self.now)
         if len(call.data) > MAX_TRIGGER_DATA_BYTES:
-            raise refusal("TriggerDataTooLarge", MAX_TRIGGER_DATA_BYTES, len(call.data))
-        if not self._holds(call, execution, workflow, phase.started.attempt):
-            raise refusal("TriggerNotMet")
+            raise revert_error("TriggerDataTooLarge", MAX_TRIGGER_DATA_BYTES, len(call.data))
+        if not self._condition_holds(call, execution, workflow, phase.started.attempt):
+            raise revert_error("TriggerNotMet")
         self.emit(
             ConditionalTriggerActivated(
                 call.execution_id,
@@ -337,14 +339,14 @@ class Performance(Progress):
         )
 
     def _time_out(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
-        execution, workflow = self.known(execution_id, index)
-        started = self._opened(execution, index, OPEN)
+        execution, workflow = self.execution_and_workflow(execution_id, index)
+        started = self._require_open_phase(execution, index, OPEN)
         if self.now <= started.deadline:
-            raise refusal("DeadlineNotPassed", started.deadline, self.now)
+            raise revert_error("DeadlineNotPassed", started.deadline, self.now)
         phase = workflow.definition.phases[index]
         execution_deadline, is_met = (
-            self.state.spans[execution_id].deadline,
-            self.decision(execution_id, index) is True,
+            self.state.execution_periods[execution_id].deadline,
+            self.evaluate_condition(execution_id, index) is True,
         )
         action = after_deadline(phase, execution.phase(index), self.now, execution_deadline, is_met)
         if action is AfterDeadline.SKIP:
@@ -357,7 +359,7 @@ class Performance(Progress):
             case AfterDeadline.RETRY:
                 self.start_or_end(execution_id, index)
             case AfterDeadline.FAIL:
-                self.give_up(execution_id, index)
+                self.apply_failure_policy(execution_id, index)
             case AfterDeadline.SKIP:
                 pass
         self.advance(execution_id)
@@ -367,19 +369,19 @@ class Performance(Progress):
     def _workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
         workflow = self.state.workflows.get(workflow_id)
         if workflow is None:
-            raise refusal("UnknownWorkflow", workflow_id)
+            raise revert_error("UnknownWorkflow", workflow_id)
         return workflow
 
     def _require_unpaused(self) -> None:
         if self.state.paused:
-            raise refusal("EnforcedPause")
+            raise revert_error("EnforcedPause")
 
-    def _opened(
+    def _require_open_phase(
         self, execution: ExecutionState, index: PhaseIndex, statuses: frozenset[PhaseStatus]
     ) -> PhaseStarted:
         phase = execution.phase(index)
         if phase.status not in statuses or phase.started is None:
-            raise refusal("PhaseNotActive", phase.status)
+            raise revert_error("PhaseNotActive", phase.status)
         _require_running(execution)
         return phase.started
 
@@ -388,7 +390,7 @@ class Performance(Progress):
             self.home.chain_id, self.home.state_machine, execution_id, index, attempt, WHOLE_PHASE
         )
 
-    def _holds(
+    def _condition_holds(
         self, call: Trigger, execution: ExecutionState, workflow: RegisteredWorkflow, attempt: Attempt
     ) -> bool:
         """Return True if the phase's condition holds for the on-chain state and the call's trigger data."""
@@ -407,7 +409,7 @@ class Performance(Progress):
         try:
             return holds(condition, facts, call.data, self._approver)
         except TriggerDataError as error:
-            raise refusal("TriggerDataMalformed") from error
+            raise revert_error("TriggerDataMalformed") from error
 
     def _approver(self, digest: Digest, approval: bytes) -> Address | None:
         decoded = decode_contract_approval(approval)
@@ -427,23 +429,23 @@ def contract_accepts(contract: MemoryContract | None, digest: Digest, signature:
     return return_data[:WORD_BYTES] == ERC1271_SELECTOR.ljust(WORD_BYTES, b"\0")
 
 
-def played_approval(digest: Digest, signer: Address) -> bytes:
+def mock_approval(digest: Digest, signer: Address) -> bytes:
     """Build a mock approval signature for an account without its key. Only the fake chain accepts the signature."""
     return bytes(signer) + digest.ljust(SIGNATURE_BYTES - len(signer), b"\xff")
 
 
 def _recover(digest: bytes, signature: bytes) -> Address | None:
     signer = Address(signature[:ADDRESS_BYTES])
-    if signature == played_approval(Digest(digest), signer):
+    if signature == mock_approval(Digest(digest), signer):
         return signer
     return recover_signer(Digest(digest), signature)
 
 
 def _require_running(execution: ExecutionState) -> None:
     if execution.status is not ExecutionStatus.RUNNING:
-        raise refusal("ExecutionNotRunning", execution.status)
+        raise revert_error("ExecutionNotRunning", execution.status)
 
 
 def _require_no_value(value_wei: int) -> None:
     if value_wei:
-        raise refusal("UnexpectedValue", value_wei)
+        raise revert_error("UnexpectedValue", value_wei)

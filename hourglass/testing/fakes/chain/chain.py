@@ -15,17 +15,17 @@ from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.storage_costs import USUAL_SLOT
+from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.calls import contract_accepts
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
-from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, Mined
+from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
-from hourglass.testing.fakes.chain.report_rules import REPORTS, answer_of
+from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart
-from hourglass.testing.fakes.chain.schedule_state import Events
+from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.workflow.abi_signatures import matches
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
@@ -53,11 +53,11 @@ START_BLOCK = BlockNumber(0)
 FINALITY_BLOCKS = 64
 """Two epochs, as on anvil."""
 
-Before = Callable[[str], Awaitable[None]]
+RequestHook = Callable[[str], Awaitable[None]]
 """A fault-injection hook, called with the method name before each request. The hook may sleep or raise ChainError."""
 
 
-async def _at_once(_method: str) -> None:
+async def _no_faults(_method: str) -> None:
     """Do nothing. This is the default request hook, for an endpoint without faults."""
 
 
@@ -66,7 +66,7 @@ class MemoryChain:
     """A fake RPC endpoint for a `Ledger`. `lag` is the number of latest blocks that the endpoint does not see yet."""
 
     ledger: Ledger
-    before: Before = _at_once
+    before: RequestHook = _no_faults
     lag: int = 0
 
     @property
@@ -88,9 +88,9 @@ class MemoryChain:
     async def head(self) -> Block:
         """Return the latest block that this endpoint sees."""
         await self.before("head")
-        return self._seen.header
+        return self._visible_head.header
 
-    async def newest(self) -> Mined:
+    async def newest(self) -> MinedBlock:
         """Return the visible head block together with the contract state, for use by the other contract fakes."""
         mined = self.ledger.mined((await self.head()).number)
         assert mined is not None
@@ -109,12 +109,12 @@ class MemoryChain:
     async def block(self, number: BlockNumber) -> Block | None:
         """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")
-        return next((block.header for block in self._visible(number, number)), None)
+        return next((block.header for block in self._visible_blocks(number, number)), None)
 
     async def finalized(self) -> BlockNumber:
         """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
         await self.before("finalized")
-        return BlockNumber(max(0, self._seen.header.number - FINALITY_BLOCKS))
+        return BlockNumber(max(0, self._visible_head.header.number - FINALITY_BLOCKS))
 
     async def start_block(self) -> BlockNumber:
         """Return block 0, since the fake's contracts exist from genesis."""
@@ -124,7 +124,7 @@ class MemoryChain:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
         """Return the state machine's events in an inclusive block range."""
         await self.before("events")
-        return tuple(event for block in self._visible(first, last) for event in block.events)
+        return tuple(event for block in self._visible_blocks(first, last) for event in block.events)
 
     async def events_about(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
@@ -138,21 +138,21 @@ class MemoryChain:
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.before("events_of")
-        return self._require(block).events
+        return self._require_block(block).events
 
     # ── The contracts ─────────────────────────────────────────────────────────────────────────────────
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:
         """Return a registered workflow, or None if the ID is unknown."""
         await self.before("workflow")
-        return self._seen.state.workflows.get(workflow_id)
+        return self._visible_head.state.workflows.get(workflow_id)
 
     async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
         """Return the latest version of a creator's workflow, or None if there is none."""
         await self.before("latest_workflow")
         versions = [
             workflow
-            for workflow in self._seen.state.workflows.values()
+            for workflow in self._visible_head.state.workflows.values()
             if (workflow.creator, workflow.definition.name) == (creator, name)
         ]
         return max(versions, key=lambda workflow: workflow.version, default=None)
@@ -160,16 +160,16 @@ class MemoryChain:
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
         """Return the phases for which the creator chose to store only result hashes."""
         await self.before("hash_only_phases")
-        return self._seen.state.hash_only.get(workflow_id, frozenset())
+        return self._visible_head.state.hash_only.get(workflow_id, frozenset())
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
         """Return an execution's state, or None if the ID is unknown."""
         await self.before("execution")
-        mined_block = self._seen
+        mined_block = self._visible_head
         found = mined_block.state.executions.get(execution_id)
         if found is None:
             return None
-        span = mined_block.state.spans[execution_id]
+        span = mined_block.state.execution_periods[execution_id]
         phases = len(mined_block.state.workflows[found.workflow_id].definition.phases)
         return ExecutionView(
             as_of=mined_block.header.timestamp,
@@ -187,14 +187,14 @@ class MemoryChain:
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """Return a phase's state, or None if the execution or the phase is unknown."""
         await self.before("phase")
-        mined_block = self._seen
+        mined_block = self._visible_head
         execution = mined_block.state.executions.get(execution_id)
         if execution is None:
             return None
         workflow = mined_block.state.workflows[execution.workflow_id]
         if not 0 <= phase_index < len(workflow.definition.phases):
             return None
-        return _view(mined_block, execution, workflow, phase_index)
+        return _phase_view(mined_block, execution, workflow, phase_index)
 
     async def phases_after(
         self,
@@ -209,22 +209,22 @@ class MemoryChain:
         support.
         """
         await self.before("phases_after")
-        if not self.ledger.takes_batches:
+        if not self.ledger.supports_batches:
             return None
-        after = self.ledger.after(execution_id, certified, self._seen)
+        after = self.ledger.after(execution_id, certified, self._visible_head)
         execution = after.state.executions.get(execution_id)
         if execution is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         workflow = after.state.workflows[execution.workflow_id]
         if any(index >= len(workflow.definition.phases) for index in (*before, *indices)):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        mined_block = self._seen
+        mined_block = self._visible_head
         return (
             *(
-                _view(mined_block, mined_block.state.executions[execution_id], workflow, index)
+                _phase_view(mined_block, mined_block.state.executions[execution_id], workflow, index)
                 for index in before
             ),
-            *(_view(after, execution, workflow, index) for index in indices),
+            *(_phase_view(after, execution, workflow, index) for index in indices),
         )
 
     def beside(self, state_machine: Address) -> "MemoryChain":
@@ -240,7 +240,7 @@ class MemoryChain:
     ) -> tuple[ChainLog, ...]:
         """Events of the state machine and of `Deliveries`, and those of other contracts that a test added."""
         await self.before("logs_matching")
-        logs = (log for block in self._visible(first, last) for log in self._logs_of(block, emitter))
+        logs = (log for block in self._visible_blocks(first, last) for log in self._logs_of(block, emitter))
         return tuple(log for log in logs if matches(log.topics, topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
@@ -249,7 +249,7 @@ class MemoryChain:
         receipt = self.ledger.receipt(tx_hash)
         first, last = (0, self.ledger.head.number) if receipt is None else (receipt.block, receipt.block)
         logs: list[ChainLog] = []
-        for block in self._visible(first, last):
+        for block in self._visible_blocks(first, last):
             logs += [raw_log(self.state_machine, event) for event in block.events if event.tx_hash == tx_hash]
             logs += [
                 raw_delivery_log(DELIVERIES, event) for event in block.deliveries if event.tx_hash == tx_hash
@@ -259,14 +259,14 @@ class MemoryChain:
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Like `call_at`, at the visible head."""
-        return await self.call_at(to, data, self._seen.header)
+        return await self.call_at(to, data, self._visible_head.header)
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
         """Call a contract at a block. `Reports` uses that block's state, while mock contracts ignore the block."""
         await self.before("call_at")
-        mined = self._require(block)
+        mined = self._require_block(block)
         if to == REPORTS and self.ledger.remote_consumers:
-            return answer_of(mined.state, self.ledger.remote_consumers, data)
+            return call_report_of(mined.state, self.ledger.remote_consumers, data)
         contract = self.ledger.contracts.get(to)
         try:
             return b"" if contract is None else contract.call(data)
@@ -278,33 +278,37 @@ class MemoryChain:
     ) -> bool:
         """Return True if the account's mock contract accepts the signature (ERC-1271)."""
         await self.before("accepts_approval")
-        self._require(block or self._seen.header)
+        self._require_block(block or self._visible_head.header)
         return contract_accepts(self.ledger.contracts.get(account), digest, signature)
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
         """Return the block from which an event schedule watches events, or None if the account is no event schedule."""
         await self.before("schedule_since")
-        schedule = self._require(block).state.schedules.get(account)
-        return schedule.kind.since if schedule is not None and isinstance(schedule.kind, Events) else None
+        schedule = self._require_block(block).state.schedules.get(account)
+        return (
+            schedule.kind.since
+            if schedule is not None and isinstance(schedule.kind, EventScheduleState)
+            else None
+        )
 
     async def balance_at(self, account: Address, block: Block) -> int:
         """Return a mock contract's configured balance, or the ledger's default balance for other accounts."""
         await self.before("balance_at")
-        self._require(block)
+        self._require_block(block)
         contract = self.ledger.contracts.get(account)
         return self.ledger.balance_wei if contract is None else contract.balance
 
     async def aggregators(self) -> tuple[Address, ...]:
         """Return the aggregators on the state machine's allowlist."""
         await self.before("aggregators")
-        return self._seen.state.aggregators
+        return self._visible_head.state.aggregators
 
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> AnyTable:
         """Return the operator table at a reference timestamp. Raises ChainError(TABLE_UNAVAILABLE) if there is none."""
         await self.before("operator_table")
-        table = self._seen.state.table(operator_set, reference_timestamp)
+        table = self._visible_head.state.table(operator_set, reference_timestamp)
         if table is None:
             raise ChainError(
                 Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {reference_timestamp}."
@@ -322,7 +326,7 @@ class MemoryChain:
     async def balance(self, account: Address) -> int:
         """Return a schedule's deposit, or the ledger's default balance for any other account."""
         await self.before("balance")
-        schedule = self._seen.state.schedules.get(account)
+        schedule = self._visible_head.state.schedules.get(account)
         return self.ledger.balance_wei if schedule is None else schedule.balance_wei
 
     async def next_nonce(self, address: Address) -> int:
@@ -333,11 +337,11 @@ class MemoryChain:
     async def mined_nonce(self, address: Address) -> int:
         """Return the account's nonce at the visible head block."""
         await self.before("mined_nonce")
-        return self._seen.nonces.get(address, 0)
+        return self._visible_head.nonces.get(address, 0)
 
     async def new_slot_gas(self) -> int:
         """Return the gas cost of a new storage slot on a chain with standard storage pricing."""
-        return USUAL_SLOT
+        return STANDARD_SLOT_GAS
 
     async def fees(self) -> FeeQuote:
         """Return the ledger's base fee and a fixed priority fee."""
@@ -350,7 +354,7 @@ class MemoryChain:
         With `after_pool`, the simulation runs after the mempool's transactions.
         """
         await self.before("estimate_gas")
-        self.ledger.simulate(call, sender, self._seen, after_pool)
+        self.ledger.simulate(call, sender, self._visible_head, after_pool)
         return GAS_USED
 
     async def batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
@@ -360,13 +364,13 @@ class MemoryChain:
         If any call is contested, the simulation runs after the mempool's transactions.
         """
         await self.before("batch")
-        if not self.ledger.takes_batches:
+        if not self.ledger.supports_batches:
             return None
         candidate = Batch(tuple(calls), (GAS_USED,) * len(calls), GAS_USED)
         after_pool = any(call.is_contested for call in calls)
         reverted_indices = {
             reverted_call.index
-            for reverted_call in self.ledger.simulate(candidate, sender, self._seen, after_pool)
+            for reverted_call in self.ledger.simulate(candidate, sender, self._visible_head, after_pool)
         }
         accepted = tuple(call for index, call in enumerate(calls) if index not in reverted_indices)
         return Batch(accepted, (GAS_USED,) * len(accepted), GAS_USED) if len(accepted) > 1 else None
@@ -380,7 +384,7 @@ class MemoryChain:
         """Return a transaction's receipt, or None until the transaction is in a visible block."""
         await self.before("receipt")
         found = self.ledger.receipt(tx_hash)
-        return found if found is not None and found.block <= self._seen.header.number else None
+        return found if found is not None and found.block <= self._visible_head.header.number else None
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None until the transaction is in a visible block."""
@@ -395,13 +399,13 @@ class MemoryChain:
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _require(self, block: Block) -> Mined:
-        found = next(self._visible(block.number, block.number), None)
+    def _require_block(self, block: Block) -> MinedBlock:
+        found = next(self._visible_blocks(block.number, block.number), None)
         if found is None or found.header.hash != block.hash:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"No block 0x{block.hash.hex()}.")
         return found
 
-    def _logs_of(self, block: Mined, emitter: Address) -> list[ChainLog]:
+    def _logs_of(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
         if emitter == self.state_machine:
             return [raw_log(emitter, logged) for logged in block.events]
         if emitter == DELIVERIES:
@@ -409,24 +413,24 @@ class MemoryChain:
         return [log for log in block.logs if log.emitter == emitter]
 
     @property
-    def _seen(self) -> Mined:
+    def _visible_head(self) -> MinedBlock:
         mined = self.ledger.mined(max(0, self.ledger.head.number - self.lag))
         assert mined is not None
         return mined
 
-    def _visible(self, first: int, last: int) -> Iterator[Mined]:
+    def _visible_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
         """Return the blocks in an inclusive range that this endpoint sees."""
-        numbers = range(first, min(last, self._seen.header.number) + 1)
+        numbers = range(first, min(last, self._visible_head.header.number) + 1)
         return filter(None, map(self.ledger.mined, numbers))
 
 
-def _view(
-    mined_block: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
+def _phase_view(
+    mined_block: MinedBlock, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
 ) -> PhaseView:
     """Build the result of the contract's `getPhase`. Fields that are not set yet are zero."""
     definition, phase = workflow.definition.phases[index], execution.phase(index)
     started, completed = phase.started, phase.completed
-    opening = mined_block.state.openings.get(
+    opening = mined_block.state.attempt_starts.get(
         (execution.execution_id, index), AttemptStart(ChainTime(0), BlockNumber(0))
     )
     attempt = started.attempt if started else 0

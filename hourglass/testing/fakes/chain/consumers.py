@@ -4,11 +4,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from hourglass.chain.codec import ERROR
+from hourglass.chain.codec import ERROR_SELECTOR
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, PhaseIndex, WorkflowId
 
-USUAL_GAS = 60_000
+DEFAULT_CONSUMER_GAS = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +37,12 @@ class ConsumerReverted(Exception):
         self.data = data
 
     @classmethod
-    def saying(cls, text: str) -> "ConsumerReverted":
+    def with_message(cls, text: str) -> "ConsumerReverted":
         """Build the revert that `require(false, text)` would produce."""
-        return cls(ERROR + encode(["string"], [text]))
+        return cls(ERROR_SELECTOR + encode(["string"], [text]))
 
 
-Judge = Callable[[ReportedResult, Sequence[ReportedResult]], None]
+ConsumerLogic = Callable[[ReportedResult, Sequence[ReportedResult]], None]
 """A fake consumer's logic. It receives a result and the previously processed results, and may raise ConsumerReverted.
 
 Like contract code, the function runs in every simulation and again when the call is mined, so it must have no side
@@ -58,8 +58,8 @@ def accept(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
 class MemoryConsumer:
     """A fake consumer contract. The ledger records which results the consumer has processed."""
 
-    judge: Judge = accept
-    gas: int = USUAL_GAS
+    judge: ConsumerLogic = accept
+    gas: int = DEFAULT_CONSUMER_GAS
     """The gas that a call uses. With a lower gas limit, the call reverts without revert data."""
     is_receiver: bool = False
     """Whether the consumer is a Chainlink CRE receiver, for which `Deliveries` checks the initiator and result order.

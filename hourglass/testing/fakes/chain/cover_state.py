@@ -17,12 +17,12 @@ class Offer:
     underwriter: Address
     workflow_id: WorkflowId
     payload_hash: bytes
-    most_wei: int
+    max_wei: int
     """The maximum total amount that the offer insures at any one time."""
     premium_bps: int
     free_wei: int
     covered_wei: int = 0
-    rests: bool = False
+    is_suspended: bool = False
     """Whether the offer is suspended after a payout, until the underwriter renews it."""
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.consumer_errors import refusal_of
+from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert
 from hourglass.extensions.delivery.contracts.port import (
     DeliverResult,
     DeliveryArguments,
@@ -18,8 +18,8 @@ from hourglass.extensions.delivery.contracts.port import (
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.delivery_rules import (
+    DELIVER_OVERHEAD_GAS,
     DELIVERIES,
-    READING_GAS,
     DeliveriesReverted,
     gas_needed,
 )
@@ -81,7 +81,7 @@ class MemoryDeliveries:
             raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
         return number_of(state, execution_id)
 
-    async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
+    async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Return True if the workflow's creator sponsors the account's executions. Here only the creator qualifies."""
         workflow = (await self.chain.newest()).state.workflows.get(workflow_id)
         return workflow is not None and workflow.creator == initiator
@@ -100,8 +100,8 @@ class MemoryDeliveries:
         try:
             self.chain.ledger.simulate(call, sender, head_block, after_pool)
         except DeliveriesReverted as error:
-            return refusal_of(error.data)
+            return decode_delivery_revert(error.data)
         workflow = head_block.state.executions[arguments.execution_id].workflow_id
         consumer = head_block.state.consumers[workflow, arguments.phase_index]
         assert consumer is not None
-        return DeliverResult(DELIVERIES, data, min_gas=READING_GAS + gas_needed(consumer))
+        return DeliverResult(DELIVERIES, data, min_gas=DELIVER_OVERHEAD_GAS + gas_needed(consumer))

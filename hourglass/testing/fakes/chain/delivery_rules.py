@@ -6,12 +6,12 @@ from dataclasses import replace
 from hourglass.certificate.digests import execution_id
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.contract_errors import reason_of
-from hourglass.chain.decoding import in_words
+from hourglass.chain.decoding import format_contract_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
-from hourglass.testing.fakes.chain.transitions import Progress
+from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.execution import PhaseStatus, status_at
 from hourglass.workflow.identifiers import (
@@ -28,8 +28,8 @@ DELIVERIES = Address(b"\xde" * ADDRESS_BYTES)
 SET_CONSUMER = keccak(b"setConsumer(bytes32,uint32,address,uint32)")[:SELECTOR_BYTES]
 MAX_GAS_LIMIT = 10_000_000
 MAX_REASON_BYTES = 256
-REST_GAS = 8_000
-READING_GAS = 130_000
+GAS_RESERVE = 8_000
+DELIVER_OVERHEAD_GAS = 130_000
 """Gas that `deliver` uses without its consumer, for a result of 32 bytes. Anvil estimates 127,000."""
 
 
@@ -37,16 +37,16 @@ class DeliveriesReverted(RevertedError):
     """A revert of the fake `Deliveries` contract. `data` is the ABI-encoded revert data."""
 
     def __init__(self, contract: str, name: str, *fields: object) -> None:
-        super().__init__(reason_of(name, fields), name, in_words(name, fields))
+        super().__init__(reason_of(name, fields), name, format_contract_error(name, fields))
         self.data = load_contract(contract).revert(name, *fields)
 
 
 def gas_needed(consumer: Consumer) -> int:
     """The gas that must be left at the call, so that the consumer gets its full allowance."""
-    return consumer.gas_limit * 64 // 63 + REST_GAS
+    return consumer.gas_limit * 64 // 63 + GAS_RESERVE
 
 
-def perform_delivery_call(progress: Progress, data: bytes) -> None:
+def perform_delivery_call(progress: CallState, data: bytes) -> None:
     """Perform a call of `Deliveries`. Raises DeliveriesReverted where it reverts."""
     contract = load_contract("Deliveries")
     if data.startswith(SET_CONSUMER):
@@ -56,7 +56,9 @@ def perform_delivery_call(progress: Progress, data: bytes) -> None:
         _deliver(progress, DeliveryArguments(*contract.arguments("deliver", data)))
 
 
-def _set_consumer(progress: Progress, workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> None:
+def _set_consumer(
+    progress: CallState, workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer
+) -> None:
     state = progress.state
     workflow = state.workflows.get(workflow_id)
     if workflow is None:
@@ -66,16 +68,18 @@ def _set_consumer(progress: Progress, workflow_id: WorkflowId, phase: PhaseIndex
     if not 1 <= consumer.gas_limit <= MAX_GAS_LIMIT:
         raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_GAS_LIMIT, consumer.gas_limit)
     new_consumer = None if consumer.account == ZERO_ADDRESS else consumer
-    phase_key, named_at = (workflow_id, phase), state.named_at
+    phase_key, named_at = (workflow_id, phase), state.consumer_set_at
     before = state.consumers.get(phase_key)
     if (new_consumer and new_consumer.account) != (before and before.account):
         named_at = {**named_at, phase_key: progress.now}
-    progress.state = replace(state, consumers={**state.consumers, phase_key: new_consumer}, named_at=named_at)
+    progress.state = replace(
+        state, consumers={**state.consumers, phase_key: new_consumer}, consumer_set_at=named_at
+    )
     progress.events.append(ConsumerSet(workflow_id, phase, new_consumer))
 
 
-def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
-    state, certified = progress.state, _certified(progress, arguments)
+def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
+    state, certified = progress.state, _verified_result(progress, arguments)
     consumer = state.consumers.get((certified.workflow_id, arguments.phase_index))
     if consumer is None:
         raise DeliveriesReverted("Deliveries", "NoConsumer", certified.workflow_id, arguments.phase_index)
@@ -87,10 +91,12 @@ def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
     code = progress.code.get(consumer.account)
     if code is None:
         raise DeliveriesReverted("Deliveries", "NotAConsumer", str(consumer.account))
-    before = state.acted.get(consumer.account, ())
+    before = state.processed_results.get(consumer.account, ())
     if code.is_receiver:
-        _require_own(certified, before, state.named_at[certified.workflow_id, arguments.phase_index])
-    if progress.gas < READING_GAS + gas_needed(consumer):
+        _check_for_receiver(
+            certified, before, state.consumer_set_at[certified.workflow_id, arguments.phase_index]
+        )
+    if progress.gas < DELIVER_OVERHEAD_GAS + gas_needed(consumer):
         raise DeliveriesReverted("Deliveries", "TooLittleGas", gas_needed(consumer))
     try:
         if code.gas > consumer.gas_limit:
@@ -99,12 +105,14 @@ def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
     except ConsumerReverted as error:
         reason = error.data[:MAX_REASON_BYTES]
         raise DeliveriesReverted("Deliveries", "ConsumerFailed", str(consumer.account), reason) from error
-    acted = {**state.acted, consumer.account: (*before, certified)}
-    progress.state = replace(state, delivered=state.delivered | {delivery_key}, acted=acted)
+    acted = {**state.processed_results, consumer.account: (*before, certified)}
+    progress.state = replace(state, delivered=state.delivered | {delivery_key}, processed_results=acted)
     progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
 
 
-def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime) -> None:
+def _check_for_receiver(
+    certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime
+) -> None:
     """Check the initiator, start time and order of a result on behalf of a CRE receiver. Raises DeliveriesReverted."""
     creator, number = certified.creator, certified.execution_number
     if certified.initiator != creator:
@@ -120,7 +128,7 @@ def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], na
         raise DeliveriesReverted("Deliveries", "OldResult", latest, number)
 
 
-def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResult:
+def _verified_result(progress: CallState, arguments: DeliveryArguments) -> ReportedResult:
     """Verify the delivery arguments against the state machine and build the result. Raises DeliveriesReverted."""
     machine, claimed_id, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
     state, settings = progress.state, progress.home
@@ -155,9 +163,9 @@ def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResu
         workflow.definition.name,
         workflow.version,
         execution.initiator,
-        state.spans[claimed_id].started_at,
+        state.execution_periods[claimed_id].started_at,
         index,
-        state.openings[claimed_id, index].at,
+        state.attempt_starts[claimed_id, index].at,
         execution.payload,
         arguments.result,
     )

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.schedule_state import Events
+from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
-from hourglass.workflow.starting_event import StartingEvent, payload_of
+from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,9 +26,9 @@ class MemoryInitiators:
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the event's latest starter or the zero address; None if the account is not an event schedule."""
         record = (await self.chain.newest()).state.schedules.get(schedule)
-        if record is None or not isinstance(record.kind, Events):
+        if record is None or not isinstance(record.kind, EventScheduleState):
             return None
-        start = record.kind.begun.get(payload_of(event))
+        start = record.kind.begun.get(encode_event_payload(event))
         return ZERO_ADDRESS if start is None else start.starter
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:

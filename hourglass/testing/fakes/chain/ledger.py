@@ -30,11 +30,11 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, LoggedDeliveryEvent
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.calls import Performance
+from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
 from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
-from hourglass.testing.fakes.chain.task_rules import TaskTerms, created
+from hourglass.testing.fakes.chain.task_rules import TaskTerms, apply_create_task
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -75,7 +75,7 @@ class PooledTransaction:
 
 
 @dataclass(frozen=True, slots=True)
-class Mined:
+class MinedBlock:
     """A mined block with its transactions, events and resulting contract state."""
 
     header: Block
@@ -100,7 +100,7 @@ class Ledger:
     home: MachineSettings
     aggregators: tuple[Address, ...]
     auto_mine: bool = True
-    takes_batches: bool = True
+    supports_batches: bool = True
     """False simulates a state machine of an older release, without `batch`."""
     drop_transactions: bool = False
     """Whether to accept transactions and then silently drop them, as a full mempool does."""
@@ -118,22 +118,22 @@ class Ledger:
     """The consumer contracts registered on destination chains."""
     emitters: dict[Address, bytes] = field(default_factory=dict)
     """Event topics of mock emitter contracts, by address. An emitter logs one event per 32-byte word of calldata."""
-    _blocks: list[Mined] = field(default_factory=list)
+    _blocks: list[MinedBlock] = field(default_factory=list)
     _pool: list[PooledTransaction] = field(default_factory=list)
     _receipts: dict[TxHash, Receipt] = field(default_factory=dict)
-    _taken: int = 0
+    _submitted_count: int = 0
     _forks: int = 0
 
     def __post_init__(self) -> None:
         admins = frozenset({self.home.admin})
         state = ContractState(self.aggregators, admins, admins, admins | set(self.trigger_sources))
         genesis = Block(BlockNumber(0), self._hash(b"", 0), bytes(WORD_BYTES), self.genesis_time)
-        self._blocks.append(Mined(genesis, state, {}))
+        self._blocks.append(MinedBlock(genesis, state, {}))
 
     # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
     @property
-    def newest(self) -> Mined:
+    def newest(self) -> MinedBlock:
         """The head block, with its contract state."""
         return self._blocks[-1]
 
@@ -142,7 +142,7 @@ class Ledger:
         """The header of the head block."""
         return self.newest.header
 
-    def mined(self, number: int) -> Mined | None:
+    def mined(self, number: int) -> MinedBlock | None:
         """The block of this number; None if there is none."""
         return self._blocks[number] if 0 <= number < len(self._blocks) else None
 
@@ -171,8 +171,10 @@ class Ledger:
             raise ChainError(Reason.NONCE_USED, f"The transaction's nonce is {plan.nonce}.")
         if plan.max_fee_per_gas_wei < self.base_fee_wei:
             raise ChainError(Reason.FEE_TOO_LOW, "The transaction's maximum fee is below the base fee.")
-        self._taken += 1
-        tx_hash = TxHash(keccak(b"transaction" + account.address + self._taken.to_bytes(WORD_BYTES, "big")))
+        self._submitted_count += 1
+        tx_hash = TxHash(
+            keccak(b"transaction" + account.address + self._submitted_count.to_bytes(WORD_BYTES, "big"))
+        )
         if self.drop_transactions:
             return tx_hash
         self._replace(account.address, plan)
@@ -196,7 +198,7 @@ class Ledger:
             raise ValueError("a block's timestamp must be later than its parent's")
         parent = self.newest
         number, time = BlockNumber(parent.header.number + 1), ChainTime(parent.header.timestamp + after_s)
-        included = self._ready()
+        included = self._executable_transactions()
         parts = parent.header.hash + b"".join(transaction.tx_hash for transaction in included)
         header = Block(number, self._hash(parts, time), parent.header.hash, time)
         state, nonces = parent.state, dict(parent.nonces)
@@ -218,14 +220,14 @@ class Ledger:
                 else:
                     machine_events.append(LoggedEvent(*block_ref, index, transaction.tx_hash, event))
             events += machine_events
-            logs += self._emitted(transaction, header)
-            cost, reverted = (GAS_USED, self._price_of(transaction.plan)), tuple(executor.reverted)
+            logs += self._emitter_logs(transaction, header)
+            cost, reverted = (GAS_USED, self._effective_gas_price(transaction.plan)), tuple(executor.reverted)
             receipt = Receipt(
                 transaction.tx_hash, number, succeeded, *cost, tuple(machine_events), reverted=reverted
             )
             receipts.append(receipt)
             self._receipts[transaction.tx_hash] = receipt
-        mined = Mined(
+        mined = MinedBlock(
             header, state, nonces, included, tuple(events), tuple(receipts), tuple(logs), tuple(deliveries)
         )
         self._blocks.append(mined)
@@ -236,15 +238,15 @@ class Ledger:
         return self.mine(seconds)
 
     def simulate(
-        self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
+        self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
         """Simulate a call on the state of block `at`, and return the sub-calls that revert if the call is a batch.
 
         If `after_pool` is set and `at` is the head, mempool transactions are applied first. Raises RevertedError if the
         call itself would revert.
         """
-        state = self._pending() if after_pool and at is self.newest else at.state
-        executor = Performance(
+        state = self._pending_state() if after_pool and at is self.newest else at.state
+        executor = CallExecutor(
             self.home,
             state,
             at.header,
@@ -256,7 +258,9 @@ class Ledger:
         executor.perform(call)
         return tuple(executor.reverted)
 
-    def after(self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: Mined) -> Mined:
+    def after(
+        self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: MinedBlock
+    ) -> MinedBlock:
         """Return block `at` as if the certified results had been submitted in it. Results that would revert are
         skipped.
         """
@@ -270,7 +274,7 @@ class Ledger:
                 if table is None:
                     continue
                 certificate = decode_certificate(table, submission.certificate)
-                executor = Performance(self.home, state, at.header, self.home.admin, code=self.code)
+                executor = CallExecutor(self.home, state, at.header, self.home.admin, code=self.code)
                 executor.perform(SubmitPhaseResult(execution_id, *submission[:3], certificate))
                 state = executor.state
         return replace(at, state=state)
@@ -316,7 +320,7 @@ class Ledger:
         """Create a TaskMailbox task in a new block and return its hash. Raises RevertedError if the mailbox reverts."""
         self.mine()
         terms = TaskTerms(operator_set, payload, sla_s, threshold)
-        state, task_hash = created(self.newest.state, self.home, self.head, terms)
+        state, task_hash = apply_create_task(self.newest.state, self.home, self.head, terms)
         self._blocks[-1] = replace(self.newest, state=state)
         # The mailbox rejects a result in the task's creation block, and the fake mines no blocks by itself.
         self.mine()
@@ -349,7 +353,7 @@ class Ledger:
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _ready(self) -> tuple[PooledTransaction, ...]:
+    def _executable_transactions(self) -> tuple[PooledTransaction, ...]:
         """The executable transactions: each account's in the order of their nonces, without gaps."""
         nonces = dict(self.newest.nonces)
         ready: list[PooledTransaction] = []
@@ -359,20 +363,20 @@ class Ledger:
                 ready.append(transaction)
         return tuple(ready)
 
-    def _pending(self) -> ContractState:
+    def _pending_state(self) -> ContractState:
         """Return the contract state after applying the executable mempool transactions."""
         state = self.newest.state
-        for transaction in self._ready():
+        for transaction in self._executable_transactions():
             executor, _ = self._perform(transaction, self.head, state)
             state = executor.state
         return state
 
     def _perform(
         self, transaction: PooledTransaction, header: Block, state: ContractState
-    ) -> tuple[Performance, bool]:
+    ) -> tuple[CallExecutor, bool]:
         """Execute a transaction, and return its changes and whether it succeeded."""
         new_executor = partial(
-            Performance,
+            CallExecutor,
             self.home,
             state,
             header,
@@ -389,7 +393,7 @@ class Ledger:
             return new_executor(), False
         return executor, True
 
-    def _emitted(self, transaction: PooledTransaction, header: Block) -> list[ChainLog]:
+    def _emitter_logs(self, transaction: PooledTransaction, header: Block) -> list[ChainLog]:
         topic = self.emitters.get(transaction.call.to) if isinstance(transaction.call, CallContract) else None
         if topic is None or not isinstance(transaction.call, CallContract):
             return []
@@ -400,13 +404,13 @@ class Ledger:
             for word in words
         ]
 
-    def _price_of(self, plan: TransactionPlan) -> int:
+    def _effective_gas_price(self, plan: TransactionPlan) -> int:
         """Return a transaction's effective gas price."""
         return min(plan.max_fee_per_gas_wei, self.base_fee_wei + plan.max_priority_fee_per_gas_wei)
 
     def _refunded_price(self, plan: TransactionPlan) -> int:
         """Return the gas price at which contracts reimburse a transaction. Only a small priority fee is reimbursed."""
-        return min(self._price_of(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
+        return min(self._effective_gas_price(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
 
     def _hash(self, parts: bytes, timestamp: int) -> bytes:
         """A block's hash, different on every fork."""

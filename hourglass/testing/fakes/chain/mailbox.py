@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.port import Block
-from hourglass.chain.tasks.port import LoggedTaskEvent, StoreAbsent
+from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent
 from hourglass.chain.tasks.values import TaskHash, TaskView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.task_rules import MAILBOX, view
+from hourglass.testing.fakes.chain.task_rules import MAILBOX, task_view
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
 
 
@@ -68,12 +68,12 @@ class MemoryMailbox:
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """Return a task's state at the visible head block, or None if the task is unknown."""
         mined = await self.chain.newest()
-        return view(mined.state, mined.header, task_hash)
+        return task_view(mined.state, mined.header, task_hash)
 
-    async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
+    async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Return an empty set, since the fake verifier caches no operators."""
         return frozenset()
 
-    async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
+    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
         """Raise ChainError. The fake has no gas limit, so caching non-signers in advance is never necessary."""
         raise ChainError(Reason.TOO_MUCH_GAS, "The in-memory fake's verifier does not cache operators.")

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.testing.fakes.chain.rules import ContractState, refusal
+from hourglass.testing.fakes.chain.rules import ContractState, revert_error
 from hourglass.workflow import abi
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import (
 )
 
 REPORTS = Address(b"\x4e" * ADDRESS_BYTES)
-NAMED_AT = 1
+CONSUMER_REGISTERED_AT = 1
 REPORT_ABI = (
     "(uint256,(address,uint32,uint40,uint24),bool,"
     "(bytes32,uint64,bytes32,address,string,uint32,address,uint64,uint32,uint64,bytes,bytes))"
@@ -26,19 +26,19 @@ REPORT_ABI = (
 RemoteConsumers = Mapping[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]
 
 
-def answer_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> bytes:
+def call_report_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> bytes:
     """Execute a `reportOf` call and return its ABI-encoded report. Raises RevertedError on a revert."""
     arguments = load_contract("Reports").arguments("reportOf", data)
     chain_id, execution_id, phase_index, number, result = arguments
     execution = state.executions.get(execution_id)
     completed = None if execution is None else execution.phase(phase_index).completed
     if completed is None:
-        raise refusal("NotCompleted", 0)
+        raise revert_error("NotCompleted", 0)
     if completed.result != result:
-        raise refusal("OtherResult", keccak(completed.result), keccak(result))
+        raise revert_error("OtherResult", keccak(completed.result), keccak(result))
     if number_of(state, execution_id) != number:
-        raise refusal("OtherNumber", execution_id, number)
-    return report_on(state, consumers, chain_id, execution_id, phase_index, result)
+        raise revert_error("OtherNumber", execution_id, number)
+    return encode_report(state, consumers, chain_id, execution_id, phase_index, result)
 
 
 def number_of(state: ContractState, execution_id: ExecutionId) -> int:
@@ -46,7 +46,7 @@ def number_of(state: ContractState, execution_id: ExecutionId) -> int:
     return list(state.executions).index(execution_id) + 1
 
 
-def report_on(
+def encode_report(
     state: ContractState,
     consumers: RemoteConsumers,
     chain_id: ChainId,
@@ -59,14 +59,25 @@ def report_on(
     workflow = state.workflows[execution.workflow_id]
     consumer = consumers.get((execution.workflow_id, phase_index, chain_id))
     if consumer is None:
-        raise refusal("NoConsumer", execution.workflow_id, phase_index)
-    opening = state.openings[execution_id, phase_index]
+        raise revert_error("NoConsumer", execution.workflow_id, phase_index)
+    opening = state.attempt_starts[execution_id, phase_index]
     certified = (
         *(execution_id, number_of(state, execution_id), workflow.workflow_id, workflow.creator),
         *(workflow.definition.name, workflow.version, execution.initiator),
-        *(state.spans[execution_id].started_at, phase_index, opening.at, execution.payload, result),
+        *(
+            state.execution_periods[execution_id].started_at,
+            phase_index,
+            opening.at,
+            execution.payload,
+            result,
+        ),
     )
-    consumer_fields = str(consumer.account), consumer.gas_limit, NAMED_AT, consumer.confirmations or 0
+    consumer_fields = (
+        str(consumer.account),
+        consumer.gas_limit,
+        CONSUMER_REGISTERED_AT,
+        consumer.confirmations or 0,
+    )
     return abi.encode(
         [REPORT_ABI], [(chain_id, consumer_fields, execution.initiator == workflow.creator, certified)]
     )

@@ -7,13 +7,13 @@ from typing import Any, cast
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION, Block
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
-from hourglass.extensions.delivery.contracts.reports_port import LoggedNaming, NamedConsumer
+from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.report_rules import NAMED_AT, REPORTS
+from hourglass.testing.fakes.chain.report_rules import CONSUMER_REGISTERED_AT, REPORTS
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, PhaseIndex, WorkflowId
 
-NAMED_IN = BlockNumber(1)
+REGISTRATION_BLOCK = BlockNumber(1)
 
 
 @dataclass(slots=True)
@@ -27,22 +27,27 @@ class MemoryReports:
         """The fixed address of the fake `Reports` contract."""
         return REPORTS
 
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedNaming, ...]:
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedRemoteConsumerSet, ...]:
         """Return the consumer registration events in an inclusive block range."""
-        if not first <= NAMED_IN <= last:
+        if not first <= REGISTRATION_BLOCK <= last:
             return ()
-        block = await self.chain.block(NAMED_IN)
+        block = await self.chain.block(REGISTRATION_BLOCK)
         assert block is not None
         return tuple(
-            LoggedNaming(
-                NAMED_IN, block.hash, index, NO_TRANSACTION, chain_id, ConsumerSet(workflow, phase, consumer)
+            LoggedRemoteConsumerSet(
+                REGISTRATION_BLOCK,
+                block.hash,
+                index,
+                NO_TRANSACTION,
+                chain_id,
+                ConsumerSet(workflow, phase, consumer),
             )
             for index, ((workflow, phase, chain_id), consumer) in enumerate(
                 self.chain.ledger.remote_consumers.items()
             )
         )
 
-    async def events_of(self, block: Block) -> tuple[LoggedNaming, ...]:
+    async def events_of(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
         """Return the consumer registration events of one block."""
         return await self.events(block.number, block.number)
 
@@ -52,17 +57,19 @@ class MemoryReports:
         """Return a phase's consumer on the given destination chain, or None."""
         return self.chain.ledger.remote_consumers.get((workflow_id, phase_index, chain_id))
 
-    async def named(
+    async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
-    ) -> NamedConsumer:
+    ) -> ConsumerRegistration:
         """Return the consumer's address and registration time."""
         consumer = await self.consumer_of(workflow_id, phase_index, chain_id)
-        return NamedConsumer(ZERO_ADDRESS if consumer is None else consumer.account, NAMED_AT)
+        return ConsumerRegistration(
+            ZERO_ADDRESS if consumer is None else consumer.account, CONSUMER_REGISTERED_AT
+        )
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """Return the cross-chain report for a destination chain. Raises RevertedError if no report is available."""
         result_arguments = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         contract = load_contract("Reports")
         calldata = contract.call("reportOf", chain_id, *result_arguments)
-        (report,) = contract.answer("reportOf", await self.chain.call_latest(REPORTS, calldata))
+        (report,) = contract.decode_result("reportOf", await self.chain.call_latest(REPORTS, calldata))
         return cast("Sequence[Any]", report)

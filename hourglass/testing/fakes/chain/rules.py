@@ -13,13 +13,13 @@ from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_any
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.errors import PointError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.cover_state import CoverState
-from hourglass.testing.fakes.chain.schedule_state import KeptSchedule
+from hourglass.testing.fakes.chain.schedule_state import StoredSchedule
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import (
@@ -66,7 +66,7 @@ class AttemptStart:
 
 
 @dataclass(frozen=True, slots=True)
-class KeptTask:
+class StoredTask:
     """A stored TaskMailbox task, with the blocks in which the task was created and verified."""
 
     created: TaskCreated
@@ -102,22 +102,22 @@ class ContractState:
     """Phases whose results beyond 32 bytes are stored as hashes only."""
     versions: Mapping[tuple[Address, str], int] = field(default_factory=dict)
     executions: Mapping[ExecutionId, ExecutionState] = field(default_factory=dict)
-    spans: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
-    openings: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
+    execution_periods: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
+    attempt_starts: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
     tables: Mapping[OperatorSetId, tuple[AnyTable, ...]] = field(default_factory=dict)
     """Each operator set's tables, oldest first. New phases pin the latest table, whose staleness limit applies to all.
     """
-    tasks: Mapping[TaskHash, KeptTask] = field(default_factory=dict)
+    tasks: Mapping[TaskHash, StoredTask] = field(default_factory=dict)
     """The mailbox's tasks, in the order of their creation."""
     consumers: Mapping[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
     """The consumer of each phase's results."""
-    named_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
+    consumer_set_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
     """The time at which each phase's current consumer address was registered."""
     delivered: frozenset[tuple[WorkflowId, PhaseIndex, int]] = frozenset()
     """The delivered results, as (workflow ID, phase index, execution number)."""
-    acted: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
+    processed_results: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
     """The results that each consumer has processed, in order."""
-    schedules: Mapping[Address, KeptSchedule] = field(default_factory=dict)
+    schedules: Mapping[Address, StoredSchedule] = field(default_factory=dict)
     """The schedules by address, in order of creation."""
     cover: CoverState = field(default_factory=CoverState)
 
@@ -127,9 +127,9 @@ class ContractState:
         return next((table for table in tables if table.reference_timestamp == timestamp), None)
 
 
-def refusal(name: str, *fields: object) -> RevertedError:
+def revert_error(name: str, *fields: object) -> RevertedError:
     """Build the RevertedError for a Solidity custom error with the given fields."""
-    formatted = ", ".join(_shown(value) for value in fields)
+    formatted = ", ".join(_format_field(value) for value in fields)
     return RevertedError(reason_of(name, fields), name, f"{name}({formatted})")
 
 
@@ -153,17 +153,17 @@ def newest_table(state: ContractState, operator_set: OperatorSetId, required_sta
     """Return an operator set's latest table. Raises RevertedError if the table is missing or has too little stake."""
     tables = state.tables.get(operator_set, ())
     if not tables:
-        raise refusal("TableMissing", operator_set.avs, operator_set.number)
+        raise revert_error("TableMissing", operator_set.avs, operator_set.number)
     total = tables[-1].total_weights[0]
     if total < max(required_stake, 1):
-        raise refusal("RequiredStakeNotMet", required_stake, total)
+        raise revert_error("RequiredStakeNotMet", required_stake, total)
     return tables[-1]
 
 
 def require_bn254(state: ContractState, now: ChainTime) -> None:
     """Raises RevertedError if BN254 keys are no longer accepted."""
     if 0 < state.bn254_end < now:
-        raise refusal("Bn254Ended", state.bn254_end, now)
+        raise revert_error("Bn254Ended", state.bn254_end, now)
 
 
 def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) -> None:
@@ -171,32 +171,34 @@ def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) ->
     lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
     fresh_until = table.reference_timestamp + lifetime_s
     if lifetime_s and deadline > fresh_until:
-        raise refusal("TableStale", deadline, fresh_until)
+        raise revert_error("TableStale", deadline, fresh_until)
 
 
 # ── Certificates ──────────────────────────────────────────────────────────────────────────────────────
 
 
-def require_about(certificate: AnyCertificate, pinned: ReferenceTimestamp, expected: MessageHash) -> None:
+def require_certificate_matches(
+    certificate: AnyCertificate, pinned: ReferenceTimestamp, expected: MessageHash
+) -> None:
     """Raises RevertedError unless the certificate is for the pinned table and exactly this result."""
     if certificate.reference_timestamp != pinned:
-        raise refusal("InvalidReferenceTimestamp", pinned, certificate.reference_timestamp)
+        raise revert_error("InvalidReferenceTimestamp", pinned, certificate.reference_timestamp)
     if certificate.message_hash != expected:
-        raise refusal("InvalidMessageHash", expected, certificate.message_hash)
+        raise revert_error("InvalidMessageHash", expected, certificate.message_hash)
 
 
 def require_signed(certificate: AnyCertificate) -> None:
     """Raises RevertedError for a certificate without signers."""
     if not isinstance(certificate, Certificate):
         if not certificate.signatures:
-            raise refusal("EmptyCertificate")
+            raise revert_error("EmptyCertificate")
         return
     if certificate.signature.is_identity or certificate.apk.is_identity:
-        raise refusal("EmptyCertificate")
+        raise revert_error("EmptyCertificate")
     try:
         certificate.signature.check()
     except PointError as error:
-        raise refusal("InvalidPoint", certificate.signature.x, certificate.signature.y) from error
+        raise revert_error("InvalidPoint", certificate.signature.x, certificate.signature.y) from error
 
 
 def verified_weights(
@@ -209,18 +211,18 @@ def verified_weights(
     """Signed and total weights, as the verifier returns them. Raises RevertedError where it reverts."""
     table = state.table(operator_set, certificate.reference_timestamp)
     if table is None:
-        raise refusal("ReferenceTimestampDoesNotExist")
+        raise revert_error("ReferenceTimestampDoesNotExist")
     staleness = state.tables[operator_set][-1].max_staleness_s
     if staleness and now > table.reference_timestamp + staleness:
-        raise refusal("CertificateStale")
+        raise revert_error("CertificateStale")
     try:
         if isinstance(certificate, Certificate):
             certificate.apk.check(backend)
         return verify_any(certificate, table, backend), table.total_weights
     except PointError as error:
-        raise refusal("VerificationFailed") from error
+        raise revert_error("VerificationFailed") from error
     except RefusedError as error:
-        raise refusal(error.detail) from error
+        raise revert_error(error.detail) from error
 
 
 def require_quorum(
@@ -228,13 +230,13 @@ def require_quorum(
 ) -> None:
     """Raise RevertedError unless signed stake meets the threshold in each weight type and is positive in the first."""
     if signed[0] == 0:
-        raise refusal("NoStakeSigned")
+        raise revert_error("NoStakeSigned")
     for column, (signed_weight, total_weight) in enumerate(zip(signed, total, strict=True)):
-        if signed_weight * FULL < threshold * total_weight:
-            raise refusal("ThresholdNotMet", column, signed_weight, total_weight, threshold)
+        if signed_weight * FULL_BASIS_POINTS < threshold * total_weight:
+            raise revert_error("ThresholdNotMet", column, signed_weight, total_weight, threshold)
 
 
-def _shown(value: object) -> str:
+def _format_field(value: object) -> str:
     match value:
         case Address():
             return str(value)

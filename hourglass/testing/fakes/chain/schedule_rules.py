@@ -13,12 +13,18 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.calls import schedule_of
+from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import Limits
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.rules import refusal
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Beginning, Events, KeptSchedule, Times
-from hourglass.testing.fakes.chain.transitions import Progress
+from hourglass.testing.fakes.chain.rules import revert_error
+from hourglass.testing.fakes.chain.schedule_state import (
+    SCHEDULES,
+    EventScheduleState,
+    EventStartRecord,
+    StoredSchedule,
+    TimedScheduleState,
+)
+from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -29,16 +35,16 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     PhaseIndex,
 )
-from hourglass.workflow.occurrences import following
+from hourglass.workflow.occurrences import next_occurrence_after
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.schedules import ALL_RUNS, Overlap
-from hourglass.workflow.starting_event import StartingEvent, event_in, payload_of
+from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, encode_event_payload
 
-PAID_GAS = 205_000
+REIMBURSED_GAS = 205_000
 """The gas that a schedule reimburses for one start, as measured on the real contracts."""
 DAY_S = 86_400
 RESTART_WINDOW_S = 3_600
-LOGGED_TOPICS = 4
+MAX_LOG_TOPICS = 4
 """The maximum number of topics in an EVM log."""
 UINT256_MAX = 2**256 - 1
 
@@ -47,24 +53,24 @@ UINT256_MAX = 2**256 - 1
 class ScheduleCall:
     """One call of `Schedules` or of a schedule."""
 
-    progress: Progress
+    progress: CallState
     """The state changes of the current transaction."""
     perform: Callable[[Address, ExecuteWorkflow | CancelExecution | CheckPhaseTimeout], None]
     """Calls the state machine with the given sender."""
     address: Address
     """The called contract."""
 
-    def performed(self, call: CallContract) -> None:
+    def execute(self, call: CallContract) -> None:
         """Execute the call. Raises RevertedError where the real contract would revert."""
         if self.address == SCHEDULES:
-            self._made(call)
+            self._create(call)
             return
-        self._keep(balance_wei=self._own.balance_wei + call.value_wei)
+        self._update_schedule(balance_wei=self._schedule.balance_wei + call.value_wei)
         if not call.data:
             return
-        contract = "TimedSchedule" if isinstance(self._own.kind, Times) else "EventSchedule"
+        contract = "TimedSchedule" if isinstance(self._schedule.kind, TimedScheduleState) else "EventSchedule"
         try:
-            function, arguments = load_contract(contract).called(call.data)
+            function, arguments = load_contract(contract).decode_call(call.data)
         except ValueError as error:
             raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
         match function, arguments:
@@ -77,95 +83,99 @@ class ScheduleCall:
             case "replace", (execution_id,):
                 self._replace(ExecutionId(execution_id))
             case "pay", (execution_id, _):
-                raise refusal("NothingOwed", execution_id)
+                raise revert_error("NothingOwed", execution_id)
             case _:
-                self._by_its_owner(function, arguments)
+                self._execute_owner_call(function, arguments)
 
     # ── Owner functions ───────────────────────────────────────────────────────────────────────────────
 
-    def _made(self, call: CallContract) -> None:
-        function, (terms, *at_least, limits) = load_contract("Schedules").called(call.data)
-        kind: Times | Events
+    def _create(self, call: CallContract) -> None:
+        function, (terms, *at_least, limits) = load_contract("Schedules").decode_call(call.data)
+        kind: TimedScheduleState | EventScheduleState
         if function == "create":
-            creator, workflow, schedule = schedule_of(terms, ALL_RUNS)
-            kind = Times(schedule, None)
+            creator, workflow, schedule = decode_terms(terms, UNLIMITED_RUNS)
+            kind = TimedScheduleState(schedule, None)
         else:
             creator, workflow = terms[0], terms[1]
-            kind = Events(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
+            kind = EventScheduleState(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
         owner = self.progress.sender
         new_address = _address(owner, terms, 0)
-        if new_address in self._all:
-            new_address = _address(owner, terms, len(self._all))
+        if new_address in self._schedules:
+            new_address = _address(owner, terms, len(self._schedules))
         self.address = new_address
         self._log("Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner))
-        record = KeptSchedule(owner, creator, workflow, kind, Limits(*limits), call.value_wei)
-        self.progress.state = replace(self.progress.state, schedules={**self._all, new_address: record})
+        record = StoredSchedule(owner, creator, workflow, kind, Limits(*limits), call.value_wei)
+        self.progress.state = replace(self.progress.state, schedules={**self._schedules, new_address: record})
         self._begin()
 
-    def _by_its_owner(self, function: str, arguments: tuple[Any, ...]) -> None:
-        record = self._own
+    def _execute_owner_call(self, function: str, arguments: tuple[Any, ...]) -> None:
+        record = self._schedule
         if self.progress.sender != record.owner:
-            raise refusal("NotTheOwner", str(record.owner).lower(), str(self.progress.sender).lower())
+            raise revert_error("NotTheOwner", str(record.owner).lower(), str(self.progress.sender).lower())
         match function, arguments:
             case "startNow", ():
-                assert isinstance(record.kind, Times)
-                self._log_started(0, self._executed(record.kind.schedule.payload), 0)
+                assert isinstance(record.kind, TimedScheduleState)
+                self._log_started(0, self._start_execution(record.kind.schedule.payload), 0)
             case "setPaused", (is_paused,):
                 if record.is_paused and not is_paused:
                     self._begin()
-                self._keep(is_paused=is_paused)
+                self._update_schedule(is_paused=is_paused)
             case "setLimits", (limits,):
-                self._keep(limits=Limits(*limits))
+                self._update_schedule(limits=Limits(*limits))
             case "cancel", (execution_id,):
                 self.perform(self.address, CancelExecution(ExecutionId(execution_id)))
             case "withdraw", (amount,):
                 withdrawn_wei = record.balance_wei if amount == UINT256_MAX else amount
                 if withdrawn_wei > record.balance_wei:
-                    raise refusal("EtherRefused", str(record.owner).lower())
-                self._keep(balance_wei=record.balance_wei - withdrawn_wei)
+                    raise revert_error("EtherRefused", str(record.owner).lower())
+                self._update_schedule(balance_wei=record.balance_wei - withdrawn_wei)
             case _:
                 raise ValueError(f"the in-memory fake of a schedule does not implement {function}")
 
     def _begin(self) -> None:
         """Reset the schedule to its next occurrence; earlier ones are dropped."""
-        match self._own.kind:
-            case Times() as times:
-                next_at = following(times.schedule, self.progress.now - 1)
+        match self._schedule.kind:
+            case TimedScheduleState() as times:
+                next_at = next_occurrence_after(times.schedule, self.progress.now - 1)
                 if next_at is None:
-                    raise refusal("NeverDue")
-                self._keep(kind=replace(times, next_at=next_at))
-            case Events() as events:
-                self._keep(kind=replace(events, since=self.progress.block.number))
+                    raise revert_error("NeverDue")
+                self._update_schedule(kind=replace(times, next_at=next_at))
+            case EventScheduleState() as events:
+                self._update_schedule(kind=replace(events, since=self.progress.block.number))
 
     # ── Timed schedules ───────────────────────────────────────────────────────────────────────────────
 
     def _start_due(self) -> None:
-        record, now = self._own, self.progress.now
-        assert isinstance(record.kind, Times)
+        record, now = self._schedule, self.progress.now
+        assert isinstance(record.kind, TimedScheduleState)
         if record.is_paused:
-            raise refusal("Paused")
+            raise revert_error("Paused")
         found = record.kind.due(record.limits.runs, now)
         if found.at is None:
-            raise refusal("NotDue", found.later or 0)
+            raise revert_error("NotDue", found.later or 0)
         first, terms = record.kind.next_at, record.kind.schedule
         if first is not None and found.at > first:
             self._log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
-        self._keep(kind=replace(record.kind, next_at=following(terms, found.at)))
+        self._update_schedule(kind=replace(record.kind, next_at=next_occurrence_after(terms, found.at)))
         before = record.last_execution
-        if terms.overlap is not Overlap.START and before is not None and self._runs_on(before):
+        if (
+            terms.overlap is not Overlap.START
+            and before is not None
+            and self._is_running_after_timeouts(before)
+        ):
             if terms.overlap is Overlap.WAIT:
-                raise refusal("StillRunning", before)
+                raise revert_error("StillRunning", before)
             self._log("TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before)
-            self._settle()
+            self._reimburse_gas()
             return
-        if record.limits.runs != ALL_RUNS:
-            self._keep(limits=replace(record.limits, runs=record.limits.runs - 1))
-        execution_id = self._executed(terms.payload)
-        self._log_started(found.at, execution_id, self._settle())
+        if record.limits.runs != UNLIMITED_RUNS:
+            self._update_schedule(limits=replace(record.limits, runs=record.limits.runs - 1))
+        execution_id = self._start_execution(terms.payload)
+        self._log_started(found.at, execution_id, self._reimburse_gas())
 
-    def _runs_on(self, execution_id: ExecutionId) -> bool:
+    def _is_running_after_timeouts(self, execution_id: ExecutionId) -> bool:
         """Time out the execution's overdue phases, then return True if the execution is still running."""
-        for phase_index in overdue(self.progress.execution(execution_id), self.progress.now):
+        for phase_index in overdue_phases(self.progress.execution(execution_id), self.progress.now):
             if self.progress.execution(execution_id).status is ExecutionStatus.RUNNING:
                 self.perform(self.address, CheckPhaseTimeout(execution_id, phase_index))
         return self.progress.execution(execution_id).status is ExecutionStatus.RUNNING
@@ -175,41 +185,43 @@ class ScheduleCall:
     def _start_for(self, event_log: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
         transaction_hash, index, topics, data = event_log
         kind = self._events
-        is_awaited = _matches(kind.topics, topics) and _reaches(kind.at_least, data)
+        is_awaited = _matches(kind.topics, topics) and _meets_minimum(kind.at_least, data)
         if not is_awaited:
-            raise refusal("OtherEvent")
-        payload = payload_of(StartingEvent(kind.emitter, transaction_hash, index, tuple(topics), data))
+            raise revert_error("OtherEvent")
+        payload = encode_event_payload(
+            StartingEvent(kind.emitter, transaction_hash, index, tuple(topics), data)
+        )
         if payload in kind.begun:
-            raise refusal("AlreadyStarted")
+            raise revert_error("AlreadyStarted")
         self._run(payload)
 
     def _restart(self, execution_id: ExecutionId) -> None:
         """Start another execution for an event whose latest one has ended without a result."""
         payload, latest = self._restartable(execution_id)
-        if self._runs_on(execution_id):
-            raise refusal("NothingToRestart", execution_id)
+        if self._is_running_after_timeouts(execution_id):
+            raise revert_error("NothingToRestart", execution_id)
         status = self.progress.execution(execution_id).status
-        if status is ExecutionStatus.CANCELLED and self.progress.sender != self._own.owner:
-            raise refusal("NothingToRestart", execution_id)
-        if not self._is_owner_or_listed:
+        if status is ExecutionStatus.CANCELLED and self.progress.sender != self._schedule.owner:
+            raise revert_error("NothingToRestart", execution_id)
+        if not self._is_owner_or_aggregator:
             if status is not ExecutionStatus.FAILED:
-                raise refusal("NothingToRestart", execution_id)
+                raise revert_error("NothingToRestart", execution_id)
             closed_at = latest.first_started_at + RESTART_WINDOW_S
             if self.progress.now > closed_at:
-                raise refusal("RestartWindowClosed", closed_at)
+                raise revert_error("RestartWindowClosed", closed_at)
         self._run(payload, latest)
 
     def _replace(self, execution_id: ExecutionId) -> None:
         """Cancel an event's running execution and start another."""
         payload, latest = self._restartable(execution_id)
-        if not self._runs_on(execution_id):
-            raise refusal("NothingToRestart", execution_id)
+        if not self._is_running_after_timeouts(execution_id):
+            raise revert_error("NothingToRestart", execution_id)
         sender = self.progress.sender
-        if sender != self._own.owner:
-            is_trusted = latest.starter in (self._own.owner, *self.progress.state.aggregators)
+        if sender != self._schedule.owner:
+            is_trusted = latest.starter in (self._schedule.owner, *self.progress.state.aggregators)
             is_protected = is_trusted and self._has_progress_to_lose(execution_id)
-            if is_protected or sender in latest.replaced_by or not self._is_owner_or_listed:
-                raise refusal("ReplacementNotAllowed", str(sender).lower())
+            if is_protected or sender in latest.replaced_by or not self._is_owner_or_aggregator:
+                raise revert_error("ReplacementNotAllowed", str(sender).lower())
             latest = replace(latest, replaced_by=latest.replaced_by | {sender})
         self.perform(self.address, CancelExecution(execution_id))
         self._run(payload, latest)
@@ -223,49 +235,49 @@ class ScheduleCall:
             for index, phase in enumerate(phases)
         )
 
-    def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, Beginning]:
+    def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, EventStartRecord]:
         """Return the payload and the record of an event's latest execution, which must have no result."""
         execution = self.progress.execution(execution_id)
         latest = self._events.begun.get(execution.payload)
         has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
         if latest is None or latest.execution != execution_id or has_result:
-            raise refusal("NothingToRestart", execution_id)
+            raise revert_error("NothingToRestart", execution_id)
         return execution.payload, latest
 
-    def _run(self, payload: bytes, previous: Beginning | None = None) -> ExecutionId:
+    def _run(self, payload: bytes, previous: EventStartRecord | None = None) -> ExecutionId:
         """Start an execution for an event. The schedule reimburses only its owner and allowlisted aggregators."""
-        record, sender, event = self._own, self.progress.sender, event_in(payload)
+        record, sender, event = self._schedule, self.progress.sender, decode_event_payload(payload)
         assert event is not None
         if record.is_paused or record.limits.runs == 0:
-            raise refusal("Paused")
-        execution_id = self._executed(payload)
+            raise revert_error("Paused")
+        execution_id = self._start_execution(payload)
         if previous is None:
-            latest = Beginning(sender, execution_id, self.progress.now)
+            latest = EventStartRecord(sender, execution_id, self.progress.now)
         else:
             latest = replace(previous, starter=sender, execution=execution_id)
-        self._keep(kind=replace(self._events, begun={**self._events.begun, payload: latest}))
-        spent = self._settle() if self._is_owner_or_listed else 0
+        self._update_schedule(kind=replace(self._events, begun={**self._events.begun, payload: latest}))
+        spent = self._reimburse_gas() if self._is_owner_or_aggregator else 0
         self._log_started(int.from_bytes(event.transaction_hash, "big"), execution_id, spent)
         return execution_id
 
     @property
-    def _is_owner_or_listed(self) -> bool:
-        return self.progress.sender in (self._own.owner, *self.progress.state.aggregators)
+    def _is_owner_or_aggregator(self) -> bool:
+        return self.progress.sender in (self._schedule.owner, *self.progress.state.aggregators)
 
     @property
-    def _events(self) -> Events:
-        kind = self._own.kind
-        assert isinstance(kind, Events)
+    def _events(self) -> EventScheduleState:
+        kind = self._schedule.kind
+        assert isinstance(kind, EventScheduleState)
         return kind
 
     # ── Shared helpers ────────────────────────────────────────────────────────────────────────────────
 
-    def _executed(self, payload: bytes) -> ExecutionId:
+    def _start_execution(self, payload: bytes) -> ExecutionId:
         """Start an execution of the latest version of the schedule's workflow."""
-        record, settings = self._own, self.progress.home
+        record, settings = self._schedule, self.progress.home
         version = self.progress.state.versions.get((record.creator, record.workflow), 0)
         if version == 0:
-            raise refusal("NoWorkflow", str(record.creator).lower(), record.workflow)
+            raise revert_error("NoWorkflow", str(record.creator).lower(), record.workflow)
         newest = workflow_id(
             settings.chain_id, settings.state_machine, record.creator, record.workflow, version
         )
@@ -273,36 +285,36 @@ class ScheduleCall:
         started = next(
             event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
         )
-        if isinstance(record.kind, Times) and record.kind.schedule.overlap is not Overlap.START:
-            self._keep(last_execution=started.execution_id)
+        if isinstance(record.kind, TimedScheduleState) and record.kind.schedule.overlap is not Overlap.START:
+            self._update_schedule(last_execution=started.execution_id)
         return started.execution_id
 
-    def _settle(self) -> int:
+    def _reimburse_gas(self) -> int:
         """Refund the caller's gas."""
-        price = PAID_GAS * min(self.progress.gas_price_wei, self._own.limits.max_gas_price_wei)
+        price = REIMBURSED_GAS * min(self.progress.gas_price_wei, self._schedule.limits.max_gas_price_wei)
         self._spend(price)
-        if price > self._own.balance_wei:
-            raise refusal("DepositTooSmall", price, self._own.balance_wei)
-        self._keep(balance_wei=self._own.balance_wei - price)
+        if price > self._schedule.balance_wei:
+            raise revert_error("DepositTooSmall", price, self._schedule.balance_wei)
+        self._update_schedule(balance_wei=self._schedule.balance_wei - price)
         return price
 
     def _spend(self, amount: int) -> None:
-        record, today = self._own, self.progress.now // DAY_S
+        record, today = self._schedule, self.progress.now // DAY_S
         total_today = amount + (record.spent_wei if record.spent_on == today else 0)
         if total_today > record.limits.per_day_wei:
-            raise refusal("DailyLimitReached", record.limits.per_day_wei, total_today)
-        self._keep(spent_on=today, spent_wei=total_today)
+            raise revert_error("DailyLimitReached", record.limits.per_day_wei, total_today)
+        self._update_schedule(spent_on=today, spent_wei=total_today)
 
     @property
-    def _all(self) -> Mapping[Address, KeptSchedule]:
+    def _schedules(self) -> Mapping[Address, StoredSchedule]:
         return self.progress.state.schedules
 
     @property
-    def _own(self) -> KeptSchedule:
-        return self._all[self.address]
+    def _schedule(self) -> StoredSchedule:
+        return self._schedules[self.address]
 
-    def _keep(self, **changes: Any) -> None:
-        schedules = {**self._all, self.address: replace(self._own, **changes)}
+    def _update_schedule(self, **changes: Any) -> None:
+        schedules = {**self._schedules, self.address: replace(self._schedule, **changes)}
         self.progress.state = replace(self.progress.state, schedules=schedules)
 
     def _log_started(self, occurrence: int, execution_id: ExecutionId, spent: int) -> None:
@@ -320,7 +332,7 @@ class ScheduleCall:
         self.progress.events.append(ChainLog(self.progress.block.number, emitter, topics, data))
 
 
-def overdue(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...]:
+def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...]:
     """The open phases whose deadline has passed."""
     started = ((index, execution.phase(index).started) for index in execution.open_phases)
     return tuple(index for index, attempt in started if attempt is not None and attempt.deadline < now)
@@ -331,12 +343,12 @@ def _matches(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool
 
     The number of topics is bounded, so that one log cannot be submitted in two forms.
     """
-    return len(topic_filter) <= len(topics) <= max(len(topic_filter), LOGGED_TOPICS) and all(
+    return len(topic_filter) <= len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS) and all(
         not any(expected) or expected == topic for expected, topic in zip(topic_filter, topics, strict=False)
     )
 
 
-def _reaches(at_least: int, data: bytes) -> bool:
+def _meets_minimum(at_least: int, data: bytes) -> bool:
     return not at_least or (len(data) >= WORD_BYTES and int.from_bytes(data[:WORD_BYTES], "big") >= at_least)
 
 

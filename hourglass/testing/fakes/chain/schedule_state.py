@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from hourglass.extensions.schedules.contracts.port import Limits
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, ExecutionId
-from hourglass.workflow.occurrences import NextOccurrence, due
+from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence
 from hourglass.workflow.schedules import Schedule
 
 SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
@@ -14,7 +14,7 @@ NO_EXECUTION = ExecutionId(bytes(WORD_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
-class Times:
+class TimedScheduleState:
     """The state of a schedule with fixed times."""
 
     schedule: Schedule
@@ -23,11 +23,11 @@ class Times:
 
     def due(self, runs: int, now: int) -> NextOccurrence:
         """Return the occurrence that is due at `now`, given the number of remaining runs."""
-        return due(self.schedule, self.next_at if runs else None, now)
+        return find_due_occurrence(self.schedule, self.next_at if runs else None, now)
 
 
 @dataclass(frozen=True, slots=True)
-class Beginning:
+class EventStartRecord:
     """The record of the executions that an event schedule started for one event."""
 
     starter: Address
@@ -39,7 +39,7 @@ class Beginning:
 
 
 @dataclass(frozen=True, slots=True)
-class Events:
+class EventScheduleState:
     """The state of a schedule for events."""
 
     emitter: Address
@@ -48,18 +48,18 @@ class Events:
     since: BlockNumber
     at_least: int = 0
     """The minimum value of the first 32-byte word of the event's data."""
-    begun: Mapping[bytes, Beginning] = field(default_factory=dict)
+    begun: Mapping[bytes, EventStartRecord] = field(default_factory=dict)
     """The events for which an execution has started, keyed by the execution payload."""
 
 
 @dataclass(frozen=True, slots=True)
-class KeptSchedule:
+class StoredSchedule:
     """The stored state of one schedule, including its deposit and spending."""
 
     owner: Address
     creator: Address
     workflow: str
-    kind: Times | Events
+    kind: TimedScheduleState | EventScheduleState
     limits: Limits
     balance_wei: int
     is_paused: bool = False

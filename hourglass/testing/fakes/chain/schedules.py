@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.errors import OVER, too_dear
-from hourglass.extensions.schedules.contracts.event_names import in_words
-from hourglass.extensions.schedules.contracts.events import LoggedSchedules
+from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, check_gas_price
+from hourglass.extensions.schedules.contracts.event_names import describe_trigger
+from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
     NotStarted,
@@ -15,16 +15,21 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI, MemoryChain
-from hourglass.testing.fakes.chain.ledger import Mined
-from hourglass.testing.fakes.chain.schedule_rules import overdue
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events, KeptSchedule, Times
+from hourglass.testing.fakes.chain.ledger import MinedBlock
+from hourglass.testing.fakes.chain.schedule_rules import overdue_phases
+from hourglass.testing.fakes.chain.schedule_state import (
+    SCHEDULES,
+    EventScheduleState,
+    StoredSchedule,
+    TimedScheduleState,
+)
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Overlap
 
 
 @dataclass(slots=True)
-class MemorySchedules(LoggedSchedules):
+class MemorySchedules(LogBasedSchedules):
     """Fake `Schedules` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
@@ -36,50 +41,52 @@ class MemorySchedules(LoggedSchedules):
 
     async def overview(self) -> tuple[Overview, ...]:
         """The state of schedules with fixed times, the oldest first."""
-        return await self.served(for_events=False)
+        return await self.list_served(for_events=False)
 
-    async def served(self, for_events: bool) -> tuple[Overview, ...]:
+    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
         """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
         head_block = await self.chain.newest()
         return tuple(
             _overview(address, record, head_block)
             for address, record in head_block.state.schedules.items()
-            if isinstance(record.kind, Events) == for_events
+            if isinstance(record.kind, EventScheduleState) == for_events
         )
 
-    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+    async def read_overviews(
+        self, which: Sequence[Address], for_events: bool = False
+    ) -> tuple[Overview, ...]:
         """Return the current state of the schedules at the given addresses."""
-        return tuple(overview for overview in await self.served(for_events) if overview.schedule in which)
+        return tuple(
+            overview for overview in await self.list_served(for_events) if overview.schedule in which
+        )
 
     async def at_least(self, schedule: Address) -> int | None:
         """Return an event schedule's minimum for the first word of event data, or None for a timed schedule."""
         kind = (await self.chain.newest()).state.schedules[schedule].kind
-        return kind.at_least if isinstance(kind, Events) else None
+        return kind.at_least if isinstance(kind, EventScheduleState) else None
 
-    async def simulated(
-        self, sender: Address, schedule: Address, data: bytes
-    ) -> StartOccurrence | NotStarted:
+    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
         """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
         price, schedules = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
         if schedule not in schedules:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
-        price_rejection = too_dear(price, schedules[schedule].limits)
+        price_rejection = check_gas_price(price, schedules[schedule].limits)
         if price_rejection is not None:
             return price_rejection
         try:
             ledger.simulate(call, sender, await self.chain.newest(), gas_price_wei=price)
         except RevertedError as error:
-            return NotStarted(error.reason, error.detail, is_over=error.error_name in OVER)
+            return NotStarted(error.reason, error.detail, is_over=error.error_name in TERMINAL_ERRORS)
         return call
 
 
-def _overview(address: Address, record: KeptSchedule, head_block: Mined) -> Overview:
+def _overview(address: Address, record: StoredSchedule, head_block: MinedBlock) -> Overview:
     match record.kind:
-        case Times() as times:
+        case TimedScheduleState() as times:
             starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
-        case Events() as events:
-            starts, next_at = in_words(events.emitter, events.topics), None
+        case EventScheduleState() as events:
+            starts, next_at = describe_trigger(events.emitter, events.topics), None
             topics = tuple(topic if any(topic) else None for topic in events.topics)
             awaits = EventSchedule(
                 address, record.workflow, events.emitter, topics, events.since, events.at_least
@@ -99,16 +106,16 @@ def _overview(address: Address, record: KeptSchedule, head_block: Mined) -> Over
     )
 
 
-def _due(record: KeptSchedule, head_block: Mined) -> int | None:
+def _due(record: StoredSchedule, head_block: MinedBlock) -> int | None:
     """Return the timestamp of the occurrence that is due, or None, as `Schedules.due` does."""
-    if record.is_paused or not record.balance_wei or not isinstance(record.kind, Times):
+    if record.is_paused or not record.balance_wei or not isinstance(record.kind, TimedScheduleState):
         return None
     before = None if record.last_execution is None else head_block.state.executions[record.last_execution]
     if (
         before is not None
         and record.kind.schedule.overlap is Overlap.WAIT
         and before.status is ExecutionStatus.RUNNING
-        and not overdue(before, head_block.header.timestamp)
+        and not overdue_phases(before, head_block.header.timestamp)
     ):
         return None
     return record.kind.due(record.limits.runs, head_block.header.timestamp).at

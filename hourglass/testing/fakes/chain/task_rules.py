@@ -5,17 +5,17 @@ from typing import NamedTuple
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.digests import task_message_hash
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.calls import SubmitTaskResult
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified, TaskView
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import (
     ContractState,
-    KeptTask,
     MachineSettings,
+    StoredTask,
     newest_table,
-    refusal,
+    revert_error,
     verified_weights,
 )
 from hourglass.workflow.identifiers import (
@@ -42,7 +42,7 @@ class TaskTerms(NamedTuple):
     """The share of stake that must sign. None accepts any valid certificate."""
 
 
-def created(
+def apply_create_task(
     state: ContractState, settings: MachineSettings, block: Block, terms: TaskTerms
 ) -> tuple[ContractState, TaskHash]:
     """Create a task, and return the new state and the task hash.
@@ -51,10 +51,10 @@ def created(
     """
     operator_set, payload, sla_s, threshold = terms
     if not payload:
-        raise refusal("PayloadIsEmpty")
+        raise revert_error("PayloadIsEmpty")
     table = newest_table(state, operator_set, 0)
     if table.max_staleness_s and block.timestamp + sla_s > table.reference_timestamp + table.max_staleness_s:
-        raise refusal("CertificateStale")
+        raise revert_error("CertificateStale")
     # The hash only has to be unique. It need not match EigenLayer's, because nothing recomputes it.
     number = len(state.tasks).to_bytes(8, "big")
     task_hash = TaskHash(
@@ -70,41 +70,41 @@ def created(
         ChainTime(block.timestamp + sla_s),
         payload,
     )
-    record = KeptTask(task, block.number, block.timestamp, threshold)
+    record = StoredTask(task, block.number, block.timestamp, threshold)
     return replace(state, tasks={**state.tasks, task_hash: record}), task_hash
 
 
-def answered(
+def apply_submit_result(
     state: ContractState, settings: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
 ) -> ContractState:
     """The state after `submitResult`. Raises RevertedError where the mailbox reverts."""
     record = state.tasks.get(call.task_hash)
     status = TaskStatus.NONE if record is None else record.status_at(block.timestamp)
     if record is None or status is not TaskStatus.CREATED:
-        raise refusal("InvalidTaskStatus", TaskStatus.CREATED, status)
+        raise revert_error("InvalidTaskStatus", TaskStatus.CREATED, status)
     if block.timestamp <= record.created_at:
-        raise refusal("TimestampAtCreation")
+        raise revert_error("TimestampAtCreation")
     task, certificate = record.created, call.certificate
     if certificate.reference_timestamp != task.reference_timestamp:
-        raise refusal("InvalidReferenceTimestamp")
+        raise revert_error("InvalidReferenceTimestamp")
     if certificate.message_hash != task_message_hash(call.task_hash, call.result):
-        raise refusal("InvalidMessageHash")
+        raise revert_error("InvalidMessageHash")
     empty = (
         certificate.signature.is_identity
         if isinstance(certificate, Certificate)
         else not certificate.signatures
     )
     if empty:
-        raise refusal("EmptyCertificateSignature")
+        raise revert_error("EmptyCertificateSignature")
     signed, total = verified_weights(state, task.operator_set, certificate, block.timestamp, settings.backend)
-    if record.threshold is not None and signed[0] < total[0] * record.threshold // FULL:
-        raise refusal("ThresholdNotMet")
+    if record.threshold is not None and signed[0] < total[0] * record.threshold // FULL_BASIS_POINTS:
+        raise revert_error("ThresholdNotMet")
     verified = TaskVerified(sender, call.task_hash, task.operator_set, certificate.encode(), call.result)
     done = replace(record, verified=verified, verified_in=block.number)
     return replace(state, tasks={**state.tasks, call.task_hash: done})
 
 
-def view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskView | None:
+def task_view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskView | None:
     """The task as of a block; None for an unknown hash."""
     record = state.tasks.get(task_hash)
     if record is None:

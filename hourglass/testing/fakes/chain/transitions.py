@@ -17,8 +17,8 @@ from hourglass.testing.fakes.chain.rules import (
     AttemptStart,
     ContractState,
     MachineSettings,
-    refusal,
     require_fresh,
+    revert_error,
     table_to_pin,
 )
 from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, TriggerMode
@@ -33,14 +33,14 @@ from hourglass.workflow.events import (
     WorkflowEvent,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply, startable
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply, startable_phases
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import decided
+from hourglass.workflow.trigger_rules import evaluate_from_results
 
 
 @dataclass(slots=True)
-class Progress:
+class CallState:
     """The state changes and events that a call has produced so far, kept on a copy of the contract state."""
 
     home: MachineSettings
@@ -71,17 +71,17 @@ class Progress:
         """Return an execution's state. Raises RevertedError if the ID is unknown."""
         execution = self.state.executions.get(execution_id)
         if execution is None:
-            raise refusal("UnknownExecution", execution_id)
+            raise revert_error("UnknownExecution", execution_id)
         return execution
 
-    def known(
+    def execution_and_workflow(
         self, execution_id: ExecutionId, index: PhaseIndex
     ) -> tuple[ExecutionState, RegisteredWorkflow]:
         """Return an execution and its workflow. Raises RevertedError if the execution or the phase is unknown."""
         execution = self.execution(execution_id)
         workflow = self.state.workflows[execution.workflow_id]
         if not 0 <= index < len(workflow.definition.phases):
-            raise refusal("UnknownPhase", execution_id, index)
+            raise revert_error("UnknownPhase", execution_id, index)
         return execution, workflow
 
     def emit(self, event: ExecutionEvent) -> None:
@@ -95,7 +95,7 @@ class Progress:
 
     def start(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt. Raises RevertedError without a usable table, and then changes nothing."""
-        execution, workflow = self.known(execution_id, index)
+        execution, workflow = self.execution_and_workflow(execution_id, index)
         phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
         before = execution.phase(index)
         deadline = self._deadline(execution_id, phase.timeout_s)
@@ -107,8 +107,8 @@ class Progress:
             inputs = before.started.inputs_hash
         self.state = replace(
             self.state,
-            openings={
-                **self.state.openings,
+            attempt_starts={
+                **self.state.attempt_starts,
                 (execution_id, index): AttemptStart(self.now, self.block.number),
             },
         )
@@ -125,37 +125,37 @@ class Progress:
             )
         )
 
-    def decision(self, execution_id: ExecutionId, index: PhaseIndex) -> bool | None:
+    def evaluate_condition(self, execution_id: ExecutionId, index: PhaseIndex) -> bool | None:
         """Evaluate a phase's condition on its dependencies' results.
 
         Returns None if the phase has no condition, or if the results alone do not decide the condition.
         """
-        execution, workflow = self.known(execution_id, index)
+        execution, workflow = self.execution_and_workflow(execution_id, index)
         phase = workflow.definition.phases[index]
         if not phase.trigger_condition:
             return None
         condition = decode(phase.trigger_condition, phase.dependencies)
-        return decided(condition, execution.results(phase.dependencies))
+        return evaluate_from_results(condition, execution.results(phase.dependencies))
 
     def start_or_end(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt, skip the phase, or apply its failure policy."""
-        execution, workflow = self.known(execution_id, index)
+        execution, workflow = self.execution_and_workflow(execution_id, index)
         attempt = _next_attempt(execution, index)
         is_new = execution.phase(index).status is PhaseStatus.PENDING
         try:
-            if is_new and self.decision(execution_id, index) is False:
+            if is_new and self.evaluate_condition(execution_id, index) is False:
                 if workflow.definition.phases[index].options.skip_if_unmet:
                     self.emit(PhaseSkipped(execution_id, index, attempt))
                     return
-                raise refusal("TriggerNotMet")
+                raise revert_error("TriggerNotMet")
             self.start(execution_id, index)
         except RevertedError as error:
             self.emit(PhaseFailed(execution_id, index, attempt, error.error_name))
-            self.give_up(execution_id, index)
+            self.apply_failure_policy(execution_id, index)
 
-    def give_up(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+    def apply_failure_policy(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Apply the failure policy of a phase that has failed permanently."""
-        _, workflow = self.known(execution_id, index)
+        _, workflow = self.execution_and_workflow(execution_id, index)
         options = workflow.definition.phases[index].options
         match options.on_failure:
             case FailurePolicy.FAIL_EXECUTION:
@@ -168,9 +168,9 @@ class Progress:
 
     def advance(self, execution_id: ExecutionId) -> None:
         """Start phases whose dependencies are done, lowest first; then complete the execution if nothing is left."""
-        _, workflow = self.known(execution_id, PhaseIndex(0))
+        _, workflow = self.execution_and_workflow(execution_id, PhaseIndex(0))
         definition = workflow.definition
-        while ready := startable(self.execution(execution_id), definition):
+        while ready := startable_phases(self.execution(execution_id), definition):
             self.start_or_end(execution_id, ready[0])
         execution = self.execution(execution_id)
         needed = set(map(PhaseIndex, range(len(definition.phases)))) - definition.fallbacks
@@ -179,7 +179,7 @@ class Progress:
 
     def _deadline(self, execution_id: ExecutionId, timeout_s: int) -> ChainTime:
         """Return the deadline of an attempt that starts now, capped at the execution's deadline."""
-        execution_deadline = self.state.spans[execution_id].deadline
+        execution_deadline = self.state.execution_periods[execution_id].deadline
         deadline = ChainTime(self.now + timeout_s)
         return deadline if execution_deadline is None else min(deadline, execution_deadline)
 

@@ -13,8 +13,8 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for, name_consumers
-from hourglass.extensions.delivery.contracts.remote_consumers import name_remote_consumers, reports_for
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for, set_consumers
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_for, set_remote_consumers
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
@@ -54,8 +54,8 @@ async def test_consumers_are_named_once_and_follow_the_definition(shared_chain: 
             deliveries = await deliveries_for(definition, chain, config)
             assert deliveries is not None
             workflow_id = (await register(sender, definition)).event.workflow_id
-            assert await name_consumers(sender, deliveries, workflow_id, definition) > 0
-            assert await name_consumers(sender, deliveries, workflow_id, definition) == 0, (
+            assert await set_consumers(sender, deliveries, workflow_id, definition) > 0
+            assert await set_consumers(sender, deliveries, workflow_id, definition) == 0, (
                 "nothing is left to say"
             )
             found = [await deliveries.consumer_of(workflow_id, PhaseIndex(index)) for index in range(2)]
@@ -65,7 +65,7 @@ async def test_consumers_are_named_once_and_follow_the_definition(shared_chain: 
             ]
 
             without = oracle(None, GUARD).compile()
-            assert await name_consumers(sender, deliveries, workflow_id, without) > 0
+            assert await set_consumers(sender, deliveries, workflow_id, without) > 0
             assert await deliveries.consumer_of(workflow_id, PhaseIndex(0)) is None
 
             with pytest.raises(ConfigError, match=r"chain\.deliveries"):
@@ -90,7 +90,7 @@ async def test_consumers_on_other_chains_are_named_here_and_follow_the_definitio
             assert reports is not None
             sender = TransactionSender(chain, deployed.admin)
             workflow_id = (await register(sender, definition)).event.workflow_id
-            named = partial(name_remote_consumers, sender, reports, workflow_id)
+            named = partial(set_remote_consumers, sender, reports, workflow_id)
             assert await named(definition) > 0
             assert await named(definition, others=[10]) == 0, "nothing is left to say"
             assert await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453)) == Consumer(

@@ -10,7 +10,7 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.transactions.pricing import as_refunded, plan, worst_cost
+from hourglass.chain.transactions.pricing import cap_tip_to_refund, max_cost_wei, plan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import ChainError
@@ -20,7 +20,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
-    STRANGER,
+    THIRD_PARTY,
     ChainUnderTest,
     chain_with_contracts,
 )
@@ -48,7 +48,7 @@ class Scene:
 
     async def completed(self, result: bytes = PRICE) -> DeliveryArguments:
         """Of another execution."""
-        execution = await self.world.executed(self.workflow)
+        execution = await self.world.execute(self.workflow)
         await self.world.send(await self.world.submission(execution, FIRST, result))
         return DeliveryArguments(execution, FIRST, await self.deliveries.number_of(execution), result)
 
@@ -64,8 +64,8 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         arguments = (str(deployed.deliveries), str(admin.address), ONE_PHASE.name, 2, "ETH / USD")
         # Consumers refuse executions that are older than they are.
         feed = await deploy(chain, admin, "PriceFeed", *arguments)
-        workflow = await world.registered(ONE_PHASE)
-        execution = await world.executed(workflow)
+        workflow = await world.register_workflow(ONE_PHASE)
+        execution = await world.execute(workflow)
         await world.send(await world.submission(execution, FIRST, PRICE))
         yield Scene(world, chain, EvmDeliveries(chain, deployed.deliveries), feed, workflow, execution)
 
@@ -73,18 +73,18 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
 async def test_half_of_the_daily_budget_is_kept_for_certificates(scene: Scene) -> None:
     await scene.name(scene.feed)
     ready = await scene.deliveries.prepare(
-        DeliveryArguments(scene.execution, FIRST, 1, PRICE), STRANGER.address
+        DeliveryArguments(scene.execution, FIRST, 1, PRICE), THIRD_PARTY.address
     )
     assert isinstance(ready, DeliverResult)
-    cost = worst_cost(plan(0, ready.min_gas, as_refunded(await scene.chain.fees()), 10**12))
+    cost = max_cost_wei(plan(0, ready.min_gas, cap_tip_to_refund(await scene.chain.fees()), 10**12))
     poor, rich = (
-        TransactionSender(scene.chain, STRANGER, timeout_s=10, spending=Spending(budget=Budget(budget)))
+        TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10, spending=Spending(budget=Budget(budget)))
         for budget in (cost * 3 // 2, cost * 3)
     )
     with pytest.raises(ChainError) as caught:
         await poor.send(ready)
     assert caught.value.reason is Reason.SPEND_CAPPED
-    assert (await poor.send(CallContract(STRANGER.address, b""))).succeeded
+    assert (await poor.send(CallContract(THIRD_PARTY.address, b""))).succeeded
     assert (await rich.send(ready)).succeeded
 
 

@@ -22,14 +22,14 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliverResult,
     DeliveryArguments,
     DeliveryRefusal,
-    Refused,
+    RefusalOutcome,
 )
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TWO_PHASES,
     ChainUnderTest,
     chain_in_memory,
@@ -37,8 +37,8 @@ from hourglass.testing.chain_under_test import (
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.consumers import (
+    ConsumerLogic,
     ConsumerReverted,
-    Judge,
     MemoryConsumer,
     ReportedResult,
     accept,
@@ -84,21 +84,21 @@ class Scene:
 
     async def completed(self, result: bytes = PRICE, by: Account | None = None) -> DeliveryArguments:
         """Of another execution."""
-        execution = await self.world.executed(self.workflow, account=by)
+        execution = await self.world.execute(self.workflow, account=by)
         await self.world.send(await self.world.submission(execution, FIRST, result))
         return DeliveryArguments(execution, FIRST, await self.deliveries.number_of(execution), result)
 
     async def ready(self, arguments: DeliveryArguments) -> DeliverResult:
-        found = await self.deliveries.prepare(arguments, STRANGER.address)
+        found = await self.deliveries.prepare(arguments, THIRD_PARTY.address)
         assert isinstance(found, DeliverResult), found
         return found
 
     async def deliver(self, arguments: DeliveryArguments) -> Receipt:
-        sender = TransactionSender(self.world.chain, STRANGER, timeout_s=10)
+        sender = TransactionSender(self.world.chain, THIRD_PARTY, timeout_s=10)
         return await sender.send(await self.ready(arguments))
 
     async def refusal(self, arguments: DeliveryArguments) -> DeliveryRefusal:
-        refused = await self.deliveries.prepare(arguments, STRANGER.address)
+        refused = await self.deliveries.prepare(arguments, THIRD_PARTY.address)
         assert isinstance(refused, DeliveryRefusal)
         return refused
 
@@ -131,7 +131,7 @@ async def in_memory(world: ChainUnderTest) -> Scene:
     assert isinstance(world.chain, MemoryChain)
     code = world.chain.ledger.code
 
-    async def deployed(judge: Judge, gas: int, is_receiver: bool = False) -> Address:
+    async def deployed(judge: ConsumerLogic, gas: int, is_receiver: bool = False) -> Address:
         address = Address(bytes([0xF0 + len(code)]) * 20)
         code[address] = MemoryConsumer(judge, gas, is_receiver)
         return address
@@ -147,8 +147,8 @@ async def in_memory(world: ChainUnderTest) -> Scene:
 
 
 async def completed(world: ChainUnderTest) -> tuple[WorkflowId, ExecutionId]:
-    workflow = await world.registered(ONE_PHASE)
-    execution = await world.executed(workflow)
+    workflow = await world.register_workflow(ONE_PHASE)
+    execution = await world.execute(workflow)
     await world.send(await world.submission(execution, FIRST, PRICE))
     return workflow, execution
 
@@ -183,7 +183,7 @@ async def test_a_result_takes_effect_once_by_whoever_brings_it(scene: Scene) -> 
     assert not await deliveries.is_delivered(scene.workflow, FIRST, 1)
     assert (await scene.deliver(first)).succeeded
     assert await deliveries.is_delivered(scene.workflow, FIRST, 1)
-    assert (await scene.refusal(first)).leads_to is Refused.DELIVERED
+    assert (await scene.refusal(first)).outcome is RefusalOutcome.DELIVERED
     with pytest.raises(RevertedError) as refused:
         await TransactionSender(scene.world.chain, scene.world.admin, timeout_s=10).send(ready)
     assert refused.value.reason is Reason.CALL_REFUSED
@@ -218,46 +218,51 @@ async def test_it_tells_of_starts_results_consumers_and_deliveries_in_order(scen
 async def test_a_refusal_says_why_and_whether_it_may_pass(scene: Scene) -> None:
     await scene.name(NO_ONE_YET)
     missing = await scene.refusal(scene.first)
-    assert missing == DeliveryRefusal(Refused.TRY_AGAIN, f"NotAConsumer({str(NO_ONE_YET).lower()})")
+    assert missing == DeliveryRefusal(RefusalOutcome.TRY_AGAIN, f"NotAConsumer({str(NO_ONE_YET).lower()})")
 
     await scene.name(await scene.burner())
     burnt = await scene.refusal(scene.first)
-    assert burnt.leads_to is Refused.TRY_AGAIN
+    assert burnt.outcome is RefusalOutcome.TRY_AGAIN
     assert "ran out of gas" in burnt.error
 
     feed = scene.feed
     await scene.name(feed, TOO_LITTLE_GAS)
     starved = await scene.refusal(scene.first)
-    assert (starved.leads_to, "ran out of gas" in starved.error) == (Refused.TRY_AGAIN, True)
+    assert (starved.outcome, "ran out of gas" in starved.error) == (RefusalOutcome.TRY_AGAIN, True)
     if isinstance(scene.world.chain, EvmChain):
         assert starved.error.endswith(f"its `gas_limit` is {TOO_LITTLE_GAS:,}")
     await scene.name(feed)
-    assert (await scene.refusal(await scene.completed(b"no price"))).leads_to is Refused.HOPELESS
+    assert (await scene.refusal(await scene.completed(b"no price"))).outcome is RefusalOutcome.HOPELESS
     await scene.deliver(await scene.completed())
     outdated = await scene.refusal(scene.first)
-    assert (outdated.leads_to, outdated.error) == (Refused.DECLINED, "OldResult(3, 1)")
+    assert (outdated.outcome, outdated.error) == (RefusalOutcome.DECLINED, "OldResult(3, 1)")
 
 
 async def test_a_contract_written_for_cre_obeys_the_creator_in_order_since_it_was_named(scene: Scene) -> None:
-    assert await scene.deliveries.is_own_start(scene.workflow, scene.world.admin.address)
-    assert not await scene.deliveries.is_own_start(scene.workflow, STRANGER.address)
+    assert await scene.deliveries.is_sponsored_initiator(scene.workflow, scene.world.admin.address)
+    assert not await scene.deliveries.is_sponsored_initiator(scene.workflow, THIRD_PARTY.address)
     await scene.world.advance(2)
     receiver = await scene.receiver()
     await scene.name(receiver)
     early = await scene.refusal(scene.first)
-    assert (early.leads_to, early.error.partition("(")[0]) == (Refused.DECLINED, "StartedTooEarly")
-    older, strangers, newer = [await scene.completed(by=who) for who in (None, STRANGER, None)]
+    assert (early.outcome, early.error.partition("(")[0]) == (RefusalOutcome.DECLINED, "StartedTooEarly")
+    older, strangers, newer = [await scene.completed(for_account=who) for who in (None, THIRD_PARTY, None)]
     await scene.name(receiver, 2 * GAS_LIMIT)  # which keeps the time
     assert (await scene.deliver(newer)).succeeded
     outdated, foreign = await scene.refusal(older), await scene.refusal(strangers)
-    assert outdated == DeliveryRefusal(Refused.DECLINED, f"OldResult({newer.number}, {older.number})")
-    assert (foreign.leads_to, foreign.error.partition("(")[0]) == (Refused.DECLINED, "StartedByStranger")
+    assert outdated == DeliveryRefusal(RefusalOutcome.DECLINED, f"OldResult({newer.number}, {older.number})")
+    assert (foreign.outcome, foreign.error.partition("(")[0]) == (
+        RefusalOutcome.DECLINED,
+        "StartedByStranger",
+    )
 
 
 async def test_only_what_was_certified_is_delivered_and_under_its_own_number(scene: Scene) -> None:
     await scene.name(scene.feed)
     which = scene.execution
-    assert (await scene.refusal(DeliveryArguments(which, FIRST, 2, PRICE))).leads_to is Refused.MISCOUNTED
+    assert (
+        await scene.refusal(DeliveryArguments(which, FIRST, 2, PRICE))
+    ).outcome is RefusalOutcome.MISCOUNTED
     assert (await scene.refusal(DeliveryArguments(which, FIRST, 1, b"other"))).error.startswith(
         "OtherResult(0x"
     )
@@ -266,7 +271,7 @@ async def test_only_what_was_certified_is_delivered_and_under_its_own_number(sce
     )
     nowhere = DeliveryArguments(ExecutionId(b"\x07" * 32), FIRST, 1, PRICE)
     assert (await scene.refusal(nowhere)).error.startswith("UnknownExecution(0x")
-    running = await scene.world.started(TWO_PHASES)
+    running = await scene.world.register_and_execute(TWO_PHASES)
     for phase, status in ((FIRST, 1), (SECOND, 0)):
         assert (
             await scene.refusal(DeliveryArguments(running, phase, 2, b""))
@@ -282,7 +287,7 @@ async def test_only_the_creator_names_consumers_and_none_without_gas_or_with_too
             await set_consumer(chain, where, creator, **terms)  # type: ignore[arg-type]
         return caught.value.reason
 
-    assert await refused(STRANGER) is Reason.UNAUTHORIZED
+    assert await refused(THIRD_PARTY) is Reason.UNAUTHORIZED
     assert await refused(workflow=WorkflowId(b"\x07" * 32)) is Reason.UNKNOWN_NAME
     for gas_limit in (0, 10_000_001):
         assert await refused(gas_limit=gas_limit) is Reason.CALL_REFUSED
@@ -297,9 +302,9 @@ async def test_a_transaction_with_too_little_gas_for_the_consumer_delivers_nothi
     for gas, delivers in ((GAS_LIMIT, False), (ready.min_gas, True)):
         fees = await chain.fees()
         offer = TransactionPlan(
-            await chain.next_nonce(STRANGER.address), gas, 3 * fees.base_fee_wei + 10**9, 10**9
+            await chain.next_nonce(THIRD_PARTY.address), gas, 3 * fees.base_fee_wei + 10**9, 10**9
         )
-        tx_hash = await chain.send(ready, offer, STRANGER)
+        tx_hash = await chain.send(ready, offer, THIRD_PARTY)
         while (receipt := await chain.receipt(tx_hash)) is None:
             await asyncio.sleep(0.01)
         assert receipt.succeeded is delivers

@@ -16,12 +16,12 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliverResult,
     DeliveryArguments,
     DeliveryRefusal,
-    Refused,
+    RefusalOutcome,
 )
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
-    STRANGER,
+    THIRD_PARTY,
     ChainUnderTest,
     chain_with_contracts,
 )
@@ -44,13 +44,13 @@ class Scene:
             self.chain, self.deliveries.address, self.world.admin, self.workflow, FIRST, consumer
         )
 
-    async def prepared(self, by: Account | None = None) -> DeliverResult | DeliveryRefusal:
+    async def prepare_restart(self, by: Account | None = None) -> DeliverResult | DeliveryRefusal:
         """The delivery of another execution's result."""
-        execution = await self.world.executed(self.workflow, account=by)
+        execution = await self.world.execute(self.workflow, account=by)
         await self.world.send(await self.world.submission(execution, FIRST, PRICE))
         number = await self.deliveries.number_of(execution)
         return await self.deliveries.prepare(
-            DeliveryArguments(execution, FIRST, number, PRICE), STRANGER.address
+            DeliveryArguments(execution, FIRST, number, PRICE), THIRD_PARTY.address
         )
 
 
@@ -73,21 +73,21 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
             chain, config.model_copy(update={"deliveries": str(deployed.deliveries)})
         )
         assert current is not None
-        assert current.judges_for_receivers
+        assert current.protects_cre_consumers
         found = await open_deliveries(chain, config)
         assert found is not None
-        yield Scene(world, chain, found, await world.registered(ONE_PHASE))
+        yield Scene(world, chain, found, await world.register_workflow(ONE_PHASE))
 
 
 async def test_an_aggregator_judges_for_contracts_that_can_not(scene: Scene) -> None:
     receiver = await deploy_receiver(scene.chain, scene.world.admin)
     await scene.name(receiver)
-    assert await scene.deliveries.lets_strangers_act(receiver)
-    strangers, own = await scene.prepared(STRANGER), await scene.prepared()
+    assert await scene.deliveries.is_open_to_third_parties(receiver)
+    strangers, own = await scene.prepare_restart(THIRD_PARTY), await scene.prepare_restart()
     assert isinstance(strangers, DeliveryRefusal)
-    assert (strangers.leads_to, strangers.is_judged) == (Refused.DECLINED, False)
+    assert (strangers.outcome, strangers.is_checked_on_chain) == (RefusalOutcome.DECLINED, False)
     assert isinstance(own, DeliverResult)
-    assert not own.is_judged, "the sender has to keep the order"
+    assert not own.is_checked_on_chain, "the sender has to keep the order"
 
 
 async def test_contracts_that_judge_for_themselves_are_served_as_before(scene: Scene) -> None:
@@ -95,8 +95,8 @@ async def test_contracts_that_judge_for_themselves_are_served_as_before(scene: S
     arguments = (str(scene.deliveries.address), str(admin.address), ONE_PHASE.name, 2, "ETH / USD")
     feed = await deploy(scene.chain, admin, "PriceFeed", *arguments)
     await scene.name(feed)
-    assert not await scene.deliveries.lets_strangers_act(feed)
-    ready = await scene.prepared()
+    assert not await scene.deliveries.is_open_to_third_parties(feed)
+    ready = await scene.prepare_restart()
     assert isinstance(ready, DeliverResult)
-    assert ready.is_judged
-    assert (await TransactionSender(scene.chain, STRANGER, timeout_s=10).send(ready)).succeeded
+    assert ready.is_checked_on_chain
+    assert (await TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10).send(ready)).succeeded

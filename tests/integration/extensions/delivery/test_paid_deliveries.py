@@ -20,7 +20,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
-    STRANGER,
+    THIRD_PARTY,
     ChainUnderTest,
     chain_with_contracts,
 )
@@ -44,12 +44,12 @@ class Scene:
     workflow: WorkflowId
 
     async def completed(self) -> DeliveryArguments:
-        execution = await self.world.executed(self.workflow)
+        execution = await self.world.execute(self.workflow)
         await self.world.send(await self.world.submission(execution, FIRST, PRICE))
         return DeliveryArguments(execution, FIRST, await self.deliveries.number_of(execution), PRICE)
 
     async def delivered(self, sender: TransactionSender) -> Receipt:
-        ready = await self.deliveries.prepare(await self.completed(), STRANGER.address)
+        ready = await self.deliveries.prepare(await self.completed(), THIRD_PARTY.address)
         assert isinstance(ready, DeliverResult)
         return await sender.send(ready)
 
@@ -68,7 +68,7 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         chain = world.chain
         assert isinstance(chain, EvmChain)
         vault = await open_vault(chain, world.admin, FREE)
-        workflow, creator = await world.registered(ONE_PHASE), str(world.admin.address)
+        workflow, creator = await world.register_workflow(ONE_PHASE), str(world.admin.address)
         trusted = (str(deployed.deliveries), creator, ONE_PHASE.name)
         feed = await deploy(chain, world.admin, "PriceFeed", *trusted, 2, "ETH / USD")
         await set_consumer(chain, deployed.deliveries, world.admin, workflow, FIRST, feed)
@@ -79,16 +79,16 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
 async def test_a_deliverer_gets_back_what_it_spent_and_no_more_while_the_creator_provides(
     scene: Scene,
 ) -> None:
-    sender = TransactionSender(scene.chain, STRANGER, timeout_s=10)
+    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10)
     assert (await scene.delivered(sender)).credited_wei == 0, "nobody provides"
     await scene.provide(MILLI_ETHER * 100, MILLI_ETHER * 10)
     await scene.delivered(sender)  # its first credit takes a slot, which nobody pays back
-    before = await scene.vault.credit(None, STRANGER.address)
+    before = await scene.vault.credit(None, THIRD_PARTY.address)
     receipt = await scene.delivered(sender)
     assert 0.9 * receipt.cost_wei < receipt.credited_wei <= receipt.cost_wei
-    assert await scene.vault.credit(None, STRANGER.address) - before == receipt.credited_wei
+    assert await scene.vault.credit(None, THIRD_PARTY.address) - before == receipt.credited_wei
     allowance = await scene.vault.allowance(scene.world.admin.address, scene.deliveries.address)
-    spent = await scene.vault.credit(None, STRANGER.address)
+    spent = await scene.vault.credit(None, THIRD_PARTY.address)
     assert allowance == Allowance(MILLI_ETHER * 10, MILLI_ETHER * 10 - spent)
 
     await scene.world.advance(24 * 3_600)
@@ -98,9 +98,9 @@ async def test_a_deliverer_gets_back_what_it_spent_and_no_more_while_the_creator
 
 async def test_the_day_s_budget_counts_what_is_not_paid_back(scene: Scene) -> None:
     await scene.provide(MILLI_ETHER * 100, MILLI_ETHER * 10)
-    await scene.delivered(TransactionSender(scene.chain, STRANGER, timeout_s=10))
+    await scene.delivered(TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10))
     spending = Spending(budget=Budget(100 * MILLI_ETHER))
-    sender = TransactionSender(scene.chain, STRANGER, timeout_s=10, spending=spending)
+    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10, spending=spending)
     receipts = [await scene.delivered(sender) for _ in range(2)]
     spent = sum(one.cost_wei - one.credited_wei for one in receipts)
     assert sender.budget_left_wei == 100 * MILLI_ETHER - spent
@@ -113,7 +113,7 @@ async def test_whoever_delivers_only_what_is_paid_for_waits_until_it_is(scene: S
     for deposit, per_day in ((0, 0), (MILLI_ETHER * 100, 1_000)):
         await scene.provide(deposit, per_day)
         with pytest.raises(ChainError) as unpaid:
-            await choosy.prepare(arguments, STRANGER.address)
+            await choosy.prepare(arguments, THIRD_PARTY.address)
         assert unpaid.value.reason is Reason.DELIVERY_UNPAID
     await scene.provide(0, MILLI_ETHER * 10)
-    assert isinstance(await choosy.prepare(arguments, STRANGER.address), DeliverResult)
+    assert isinstance(await choosy.prepare(arguments, THIRD_PARTY.address), DeliverResult)

@@ -22,16 +22,16 @@ from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.doctor.other_chains import check_remote_deliveries
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import EvmReports
-from hourglass.extensions.delivery.contracts.reports_port import DeliverReport, is_settled
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport, is_delivery_complete
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     MEMBERS,
     ONE_PHASE,
-    STRANGER,
+    THIRD_PARTY,
     ChainUnderTest,
     chain_with_contracts,
 )
@@ -73,17 +73,17 @@ class Scene:
         which = self.chain.chain_id, self.execution, FIRST, 1, PRICE
         question = load_contract("Reports").call("reportOf", *which)
         answer = await self.chain.call_latest(self.reports.address, question)
-        (told,) = load_contract("Reports").answer("reportOf", answer)
+        (told,) = load_contract("Reports").decode_result("reportOf", answer)
         expiry = next_expiry(told, (await self.chain.head()).timestamp)
         assert expiry is not None
         return answer + expiry.to_bytes(32, "big")
 
     async def signed(self, report: bytes, *signers: int) -> Certificate:
         """A certificate of these members of the set."""
-        terms, timestamp = await self.remote.terms(), await self.remote.newest_table()
+        terms, timestamp = await self.remote.terms(), await self.remote.latest_table_timestamp()
         table = await self.chain.operator_table(terms.operator_set, timestamp)
         assert isinstance(table, OperatorTable)
-        (told,) = load_contract("Reports").answer("reportOf", report)
+        (told,) = load_contract("Reports").decode_result("reportOf", report)
         which = expiring_report_id(report_id(terms.operator_set, told), int.from_bytes(report[-32:], "big"))
         slot = report_slot(self.chain.chain_id, self.reports.address, which, timestamp).in_round(Round(0))
         about = message_hash(slot, terms.operator_set, NO_INPUTS, report)
@@ -92,8 +92,10 @@ class Scene:
         signatures = {who: sign(keys[who], table.digest(about), default_backend()) for who in chosen}
         return certify(table, about, signatures, default_backend())
 
-    async def prepared(self, report: bytes, certificate: Certificate) -> DeliverReport | DeliveryRefusal:
-        return await self.remote.prepare(self.execution, report, certificate.encode(), STRANGER.address)
+    async def prepare_restart(
+        self, report: bytes, certificate: Certificate
+    ) -> DeliverReport | DeliveryRefusal:
+        return await self.remote.prepare(self.execution, report, certificate.encode(), THIRD_PARTY.address)
 
 
 @pytest.fixture
@@ -113,14 +115,14 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         trusted = str(remote.address), str(admin.address), ONE_PHASE.name
         feed = await deploy(chain, admin, "PriceFeed", *trusted, 2, "ETH / USD")
         standby = await deploy(chain, admin, "PriceFeed", *trusted, 2, "standby")
-        workflow = await world.registered(ONE_PHASE)
+        workflow = await world.register_workflow(ONE_PHASE)
         there = Consumer(feed, 300_000, chain.chain_id, confirmations=3)
-        naming = reports.naming(workflow, FIRST, chain.chain_id, there)
+        naming = reports.build_set_consumer_call(workflow, FIRST, chain.chain_id, there)
         await TransactionSender(chain, admin).send(naming)
         assert await reports.consumer_of(workflow, FIRST, chain.chain_id) == there
         (named,) = await reports.events(BlockNumber(0), (await chain.head()).number)
         assert (named.chain_id, named.event.consumer) == (chain.chain_id, there)
-        execution = await world.executed(workflow)
+        execution = await world.execute(workflow)
         await world.send(await world.submission(execution, FIRST, PRICE))
         yield Scene(world, chain, reports, remote, feed, execution, workflow, standby)
 
@@ -128,54 +130,58 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
 async def test_a_report_that_a_quorum_has_signed_takes_effect_once(scene: Scene) -> None:
     report = await scene.report()
     certificate = await scene.signed(report, 1, 2, 3, 4)
-    ready = await scene.prepared(report, certificate)
+    ready = await scene.prepare_restart(report, certificate)
     assert isinstance(ready, DeliverReport)
-    receipt = await TransactionSender(scene.chain, STRANGER).send(ready)
+    receipt = await TransactionSender(scene.chain, THIRD_PARTY).send(ready)
     assert receipt.succeeded
     (answer,) = await scene.chain.view(load_contract("PriceFeed"), scene.feed, "latestAnswer")
     assert answer == 5_008
-    again = await scene.prepared(report, certificate)
+    again = await scene.prepare_restart(report, certificate)
     assert isinstance(again, DeliveryRefusal)
-    assert again.leads_to is Refused.DELIVERED
+    assert again.outcome is RefusalOutcome.DELIVERED
 
 
 async def test_what_the_contract_refuses_is_told_by_name(scene: Scene) -> None:
     report = await scene.report()
     with pytest.raises(ChainError, match=r"ThresholdNotMet\(0, 30, 150, 6667") as caught:
-        await scene.prepared(report, await scene.signed(report, 0, 1))
+        await scene.prepare_restart(report, await scene.signed(report, 0, 1))
     assert caught.value.reason is Reason.THRESHOLD_NOT_MET
     certificate = await scene.signed(report, 1, 2, 3, 4)
     operator_set = (await scene.remote.terms()).operator_set
     await scene.world.republish(operator_set, [(20,)] * 5, 0)
     with pytest.raises(ChainError, match=r"OtherTable\("):
-        await scene.prepared(report, certificate)
-    assert isinstance(await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4)), DeliverReport)
+        await scene.prepare_restart(report, certificate)
+    assert isinstance(
+        await scene.prepare_restart(report, await scene.signed(report, 1, 2, 3, 4)), DeliverReport
+    )
 
 
 async def test_an_expired_report_is_rejected_and_its_renewal_is_accepted(scene: Scene) -> None:
     report = await scene.report()
     await scene.wait(MAX_LIFETIME_S)
     with pytest.raises(ChainError, match=r"ReportExpired\(") as caught:
-        await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
+        await scene.prepare_restart(report, await scene.signed(report, 1, 2, 3, 4))
     assert caught.value.reason is Reason.REPORT_EXPIRED
     renewed = await scene.report()
-    assert isinstance(await scene.prepared(renewed, await scene.signed(renewed, 1, 2, 3, 4)), DeliverReport)
+    assert isinstance(
+        await scene.prepare_restart(renewed, await scene.signed(renewed, 1, 2, 3, 4)), DeliverReport
+    )
 
 
 async def test_a_result_stays_owed_after_a_kept_report_reached_the_replaced_consumer(scene: Scene) -> None:
     chain, sender = scene.chain, TransactionSender(scene.chain, scene.world.admin)
 
     async def deliver(report: bytes) -> bool:
-        ready = await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
+        ready = await scene.prepare_restart(report, await scene.signed(report, 1, 2, 3, 4))
         assert isinstance(ready, DeliverReport)
         await sender.send(ready)
         uncached = EvmRemoteDeliveries(chain, scene.remote.address)
-        return await is_settled(scene.reports, uncached, scene.workflow, FIRST, 1)
+        return await is_delivery_complete(scene.reports, uncached, scene.workflow, FIRST, 1)
 
     kept = await scene.report()
     await scene.wait(10)
     successor = Consumer(scene.standby, 300_000, chain.chain_id)
-    await sender.send(scene.reports.naming(scene.workflow, FIRST, chain.chain_id, successor))
+    await sender.send(scene.reports.build_set_consumer_call(scene.workflow, FIRST, chain.chain_id, successor))
     assert not await deliver(kept)
     assert await deliver(await scene.report())
     assert await chain.view(load_contract("PriceFeed"), scene.standby, "latestAnswer") == (5_008,)
@@ -208,4 +214,4 @@ async def test_an_address_without_the_contract_or_table_is_named_with_its_chain(
     code = load_contract("RemoteDeliveriesWithLimits").creation(*believed, (1, 86_400))
     without = EvmRemoteDeliveries(chain, await create(chain, scene.world.admin, code))
     with pytest.raises(ChainError, match=f"no stake table of operator set {OperatorSetId(avs, 99)}"):
-        await without.newest_table()
+        await without.latest_table_timestamp()

@@ -15,7 +15,7 @@ from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
-    STRANGER,
+    THIRD_PARTY,
     ChainUnderTest,
     chain_in_memory,
     chain_with_contracts,
@@ -48,7 +48,7 @@ class Scene:
 
     async def buy(self, amount: int = MOST, payload: bytes = PAYLOAD, value: int = PREMIUM) -> ExecutionId:
         data = load_contract("ExecutionCover").call("start", 0, amount, payload)
-        receipt = await self.world.send(CallContract(self.cover, data, value), STRANGER)
+        receipt = await self.world.send(CallContract(self.cover, data, value), THIRD_PARTY)
         (started,) = [e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted)]
         assert started.initiator == self.account
         return started.execution_id
@@ -68,12 +68,12 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
 
             async def kept() -> tuple[int, int, bool, int, int]:
                 own = ledger.newest.state.cover
-                owed = (own.owed_wei.get(one, 0) for one in (world.admin.address, STRANGER.address))
+                owed = (own.owed_wei.get(one, 0) for one in (world.admin.address, THIRD_PARTY.address))
                 (offer,) = own.offers
-                return offer.free_wei, offer.covered_wei, offer.rests, *owed
+                return offer.free_wei, offer.covered_wei, offer.is_suspended, *owed
 
-            account = account_of(STRANGER.address)
-            yield await offered(Scene(world, COVER, await world.registered(COVERED), account, kept))
+            account = account_of(THIRD_PARTY.address)
+            yield await offered(Scene(world, COVER, await world.register_workflow(COVERED), account, kept))
         return
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
@@ -85,13 +85,13 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
 
         async def read() -> tuple[int, int, bool, int, int]:
             _, free, _, _, _, covered, rests, _ = await chain.view(contract, at, "offers", 0)
-            people = world.admin.address, STRANGER.address
+            people = world.admin.address, THIRD_PARTY.address
             (first,), (second,) = [await chain.view(contract, at, "owed", str(one)) for one in people]
             return free, covered, rests, first, second
 
-        (account,) = await chain.view(contract, at, "accountOf", str(STRANGER.address))
-        await anvil.fund(STRANGER.address, 10**18)
-        workflow = await world.registered(COVERED)
+        (account,) = await chain.view(contract, at, "accountOf", str(THIRD_PARTY.address))
+        await anvil.fund(THIRD_PARTY.address, 10**18)
+        workflow = await world.register_workflow(COVERED)
         yield await offered(Scene(world, at, workflow, Address.parse(account), read))
 
 
@@ -124,7 +124,7 @@ async def test_neither_success_nor_the_buyer_s_own_end_is_paid_for(scene: Scene)
     given_up = await scene.buy()
     cancelling = CallContract(scene.account, load_contract("CoverAccount").call("cancel", given_up))
     assert await scene.refused(scene.world.send(cancelling)) == "NotAllowed"
-    await scene.world.send(cancelling, STRANGER)
+    await scene.world.send(cancelling, THIRD_PARTY)
     await scene.underwrite("settle", given_up)
     assert await scene.money() == (3 * MOST, 0, False, 2 * PREMIUM, 0)
 
@@ -132,10 +132,10 @@ async def test_neither_success_nor_the_buyer_s_own_end_is_paid_for(scene: Scene)
 async def test_cover_is_sold_for_the_payload_of_the_offer_and_at_the_start_alone(scene: Scene) -> None:
     assert await scene.refused(scene.buy(payload=b"another")) == "OtherPayload"
     assert await scene.refused(scene.buy(value=PREMIUM - 1)) == "OtherPremium"
-    receipt = await scene.world.send(ExecuteWorkflow(scene.workflow, PAYLOAD), STRANGER)
+    receipt = await scene.world.send(ExecuteWorkflow(scene.workflow, PAYLOAD), THIRD_PARTY)
     (started,) = [e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted)]
     late = load_contract("ExecutionCover").call("buy", 0, started.execution_id, MOST)
     assert (
-        await scene.refused(scene.world.send(CallContract(scene.cover, late), STRANGER))
+        await scene.refused(scene.world.send(CallContract(scene.cover, late), THIRD_PARTY))
         == "SoldAtTheStartOnly"
     )

@@ -10,7 +10,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
-from hourglass.testing.chain_under_test import ONE_PHASE, STRANGER, chain_with_contracts
+from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, chain_with_contracts
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import schedule
 from hourglass.workflow.trigger_conditions import ChainEvent
@@ -32,8 +32,8 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
         assert isinstance(world.chain, EvmChain)
         where = await deployed_beside(anvil, deployed.state_machine) if is_released else deployed.schedules
         schedules, me = EvmSchedules(world.chain, where), world.admin.address
-        await world.registered(ONE_PHASE)
-        stranger, now = TransactionSender(world.chain, STRANGER), (await world.chain.head()).timestamp
+        await world.register_workflow(ONE_PHASE)
+        stranger, now = TransactionSender(world.chain, THIRD_PARTY), (await world.chain.head()).timestamp
         every = schedule("1m", overlap="start")
         for name, terms in (("no text", every), ("late", replace(every, first_at=LATE))):
             call = schedules.create(me, name, terms, LIMITS, now, ETHER)
@@ -46,11 +46,14 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
         await world.send(schedules.create_for_events(me, ONE_PHASE.name, MOVED, LIMITS, ETHER))
         await world.advance(120)
         for _ in range(2):
-            timed = await schedules.served(for_events=False)
-            assert [(one.workflow, one.is_own) for one in timed] == [(ONE_PHASE.name, True), ("late", False)]
-            (waiting,) = await schedules.served(for_events=True)
+            timed = await schedules.list_served(for_events=False)
+            assert [(one.workflow, one.is_creator_owned) for one in timed] == [
+                (ONE_PHASE.name, True),
+                ("late", False),
+            ]
+            (waiting,) = await schedules.list_served(for_events=True)
             assert waiting.workflow == ONE_PHASE.name
-        (due,) = await schedules.stand([timed[0].schedule])
+        (due,) = await schedules.read_overviews([timed[0].schedule])
         assert due.due_at is not None
         assert len(await schedules.overview()) == 2
         assert len(await schedules.event_overview()) == 1

@@ -12,17 +12,17 @@ from released_schedules import SECOND as SECOND_VERSION
 from released_schedules import deployed_beside
 from shared_chain import SharedChain
 
-from agent.starting_event_checks import StartingEvents
+from agent.starting_event_checks import StartingEventChecks
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.extensions.schedules.contracts import lists
-from hourglass.extensions.schedules.contracts.calls import restart, start
+from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.extensions.schedules.contracts.port import (
-    Begun,
     EventSchedule,
     NotStarted,
     Occurrence,
+    StartedExecution,
     StartOccurrence,
 )
 from hourglass.reasons import Reason
@@ -37,7 +37,12 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import schedule
-from hourglass.workflow.starting_event import COMPLETED, MAX_EVENT_AGE_S, StartingEvent, origin_topics
+from hourglass.workflow.starting_event import (
+    MAX_EVENT_AGE_S,
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    origin_topics,
+)
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 ETHER, GWEI = 10**18, 10**9
@@ -52,7 +57,7 @@ async def released(
     async with shared.as_deployed() as (anvil, deployed), chain_with_contracts(anvil, deployed) as world:
         assert isinstance(world.chain, EvmChain)
         address = await deployed_beside(anvil, deployed.state_machine, version)
-        await world.registered(ONE_PHASE)
+        await world.register_workflow(ONE_PHASE)
         yield anvil, world, EvmSchedules(world.chain, address)
 
 
@@ -81,10 +86,10 @@ async def test_it_pays_for_a_start_after_its_first_result_and_is_never_asked_for
         assert isinstance(again, NotStarted)
         assert (again.is_over, again.may_restart) == (True, False)
 
-        begun = Begun(made.address, started.execution_id)
+        begun = StartedExecution(made.address, started.execution_id)
         await world.send(await world.submission(started.execution_id, FIRST, b"done"))
         for is_paid in (False, True):
-            (found,) = await schedules.begun((made,), me)
+            (found,) = await schedules.started_executions((made,), me)
             assert (found, found.is_paid) == (begun, is_paid)
             payment = await schedules.prepare_payment(begun, me)
             assert isinstance(payment, NotStarted) == is_paid
@@ -95,7 +100,7 @@ async def test_it_pays_for_a_start_after_its_first_result_and_is_never_asked_for
 async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endpoint(
     shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lists, "SHORT", 0)
+    monkeypatch.setattr(lists, "MAX_FULL_READ", 0)
     async with released(shared_chain) as (anvil, world, schedules):
         me, now = world.admin.address, (await world.chain.head()).timestamp
         made = await waiting(world, schedules)
@@ -113,22 +118,22 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
         assert [one.schedule for one in await fresh.event_overview()] == [made.address]
         found: set[Address] = set()
         for _ in range(100):
-            found |= {one.schedule for one in await fresh.served(for_events=False)}
+            found |= {one.schedule for one in await fresh.list_served(for_events=False)}
         assert found == {timed}
 
 
 async def test_a_result_that_it_takes_in_two_forms_is_worked_for_in_one(shared_chain: SharedChain) -> None:
     async with released(shared_chain) as (_, world, schedules):
         me, machine = world.admin.address, world.chain.state_machine
-        done = await world.started(ONE_PHASE)
-        awaited = ChainEvent(machine, (COMPLETED,))
+        done = await world.register_and_execute(ONE_PHASE)
+        awaited = ChainEvent(machine, (PHASE_COMPLETED_TOPIC,))
         await world.send(schedules.create_for_events(me, ONE_PHASE.name, awaited, LIMITS, ETHER))
         (made,) = await event_schedules(schedules)
         await world.send(await world.submission(done, FIRST, b"done"))
-        (logged,) = (await schedules.happened((made,), None)).occurrences
+        (logged,) = (await schedules.scan_events((made,), None)).occurrences
         assert logged.event is not None
         named = replace(logged.event, topics=logged.event.topics + origin_topics(me, ONE_PHASE.name, "first"))
-        judge = StartingEvents(world.chain)
+        judge = StartingEventChecks(world.chain)
         for event, is_refused in ((logged.event, False), (named, True)):
             ready = await schedules.prepare(replace(logged, event=event), me)
             assert isinstance(ready, StartOccurrence), "the contract takes both"
@@ -145,7 +150,7 @@ async def test_second_version_restarts_an_early_start_once_it_has_failed_and_ope
     async with released(shared_chain, SECOND_VERSION) as (_, world, schedules):
         made, me = await waiting(world, schedules), world.admin.address
         event = StartingEvent(EMITTER, b"\x05" * 32, 0, (MOVED,), b"")
-        await world.send(CallContract(made.address, start(Occurrence(made.address, 0, event))))
+        await world.send(CallContract(made.address, encode_start(Occurrence(made.address, 0, event))))
         await world.advance(1)
         happened = Occurrence(made.address, (await world.chain.head()).number, event)
         running = await schedules.prepare(happened, me)
@@ -156,7 +161,9 @@ async def test_second_version_restarts_an_early_start_once_it_has_failed_and_ope
             events = (logged.event for logged in (await world.send(call)).events)
             (started,) = (e.execution_id for e in events if isinstance(e, WorkflowExecutionStarted))
             seen = (await world.chain.head()).number
-            found = await StartingEvents(world.chain).check(started, event, BlockNumber(happened.at), seen)
+            found = await StartingEventChecks(world.chain).check(
+                started, event, BlockNumber(happened.at), seen
+            )
             return started, None if found is None else found.reason
 
         await world.advance(TIMEOUT_S + 1)
@@ -165,4 +172,4 @@ async def test_second_version_restarts_an_early_start_once_it_has_failed_and_ope
         timely, reason = await verdict(ready)
         assert reason is None
         await world.advance(MAX_EVENT_AGE_S)
-        assert (await verdict(CallContract(made.address, restart(timely))))[1] is Reason.EVENT_TOO_OLD
+        assert (await verdict(CallContract(made.address, encode_restart(timely))))[1] is Reason.EVENT_TOO_OLD

@@ -22,9 +22,9 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts import client
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits, open_schedules
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
-from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address, BlockNumber
@@ -139,15 +139,15 @@ async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain:
         await register(sender, workflow.compile())
         head = await chain.head()
         await schedules.creations.events_of(head)
-        assert await schedules.served(for_events=False) == ()
+        assert await schedules.list_served(for_events=False) == ()
         for count in (1, 2):
             await sender.send(
                 schedules.create(me, "service", schedule("0 8 * * *"), LIMITS, head.timestamp, ETHER)
             )
             if count == 1:
-                assert await schedules.served(for_events=False) == (), "the list is cached"
+                assert await schedules.list_served(for_events=False) == (), "the list is cached"
                 await schedules.creations.events_of(await chain.head())
-            assert len(await schedules.served(for_events=False)) == count
+            assert len(await schedules.list_served(for_events=False)) == count
 
 
 @dataclass
@@ -177,8 +177,8 @@ async def test_its_latest_runs_need_no_block_from_before_its_creation(
         await register(sender, service().compile())
         await sender.send(schedules.create(me, "service", schedule("1h"), LIMITS, before.timestamp, ETHER))
         made, watched = await schedules.newest_of(me), WatchedChain(schedules.chain)
-        await sender.send(schedules.owners_call(made, "startNow"))
-        await sender.send(schedules.owners_call(made, "setLimits", LIMITS.as_tuple()))
+        await sender.send(schedules.build_owner_call(made, "startNow"))
+        await sender.send(schedules.build_owner_call(made, "setLimits", LIMITS.as_tuple()))
         runs = await EvmSchedules(cast(EvmChain, watched), schedules.address).latest_runs(made, 10)
         assert [one.outcome for one in runs] == ["started"]
         assert min(watched.asked) > before.number - 10
@@ -215,7 +215,7 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         made = await schedules.newest_of(me)
 
         async def said() -> str:
-            return (await inquire(schedules, made)).standing.sentence
+            return (await diagnose_schedule(schedules, made)).standing.sentence
 
         assert "has not registered a workflow 'service'" in await said()
         await register(sender, workflow.compile())
@@ -231,26 +231,26 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         assert "waits for execution 0x" in await said()
 
         await sender.send(
-            schedules.owners_call(made, "cancel", (await schedules.runs(made))[-1].execution_id)
+            schedules.build_owner_call(made, "cancel", (await schedules.runs(made))[-1].execution_id)
         )
-        await sender.send(schedules.owners_call(made, "setLimits", (1, LIMITS.max_gas_price_wei, 5)))
+        await sender.send(schedules.build_owner_call(made, "setLimits", (1, LIMITS.max_gas_price_wei, 5)))
         await anvil.increase_time(2 * 86_400)
         assert "its daily limit is" in await said()
-        await sender.send(schedules.owners_call(made, "setLimits", LIMITS.as_tuple()))
+        await sender.send(schedules.build_owner_call(made, "setLimits", LIMITS.as_tuple()))
         ready = await schedules.prepare(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)
         assert "were missed: its daily limit is" in await said(), "as the contract would have answered then"
 
         left = await schedules.chain.balance(made)
-        await sender.send(schedules.owners_call(made, "withdraw", left - 10**15))
-        stands = await schedules.one(made)
+        await sender.send(schedules.build_owner_call(made, "withdraw", left - 10**15))
+        stands = await schedules.get_overview(made)
         assert stands.lasts_until is not None
         assert stands.starts == "3600s"
-        await sender.send(schedules.owners_call(made, "setLimits", (ETHER, 1, 5)))
+        await sender.send(schedules.build_owner_call(made, "setLimits", (ETHER, 1, 5)))
         await anvil.increase_time(3_600)
         assert "gas costs" in await said()
-        await sender.send(schedules.owners_call(made, "setPaused", True))
+        await sender.send(schedules.build_owner_call(made, "setPaused", True))
         assert "is paused" in await said()
 
 
@@ -271,10 +271,10 @@ async def test_a_start_costs_an_aggregator_nothing_and_the_owner_no_more_than_it
             log = StartingEvent(emitter, b"\x05" * 32, 0, (moved, bytes(31) + b"\x01"), b"\x06" * length)
             due.append(Occurrence(await schedules.newest_of(me, for_events=True), 0, log))
         for occurrence in due:
-            ready = await schedules.prepare(occurrence, STRANGER.address)
+            ready = await schedules.prepare(occurrence, THIRD_PARTY.address)
             assert isinstance(ready, StartOccurrence)
             before = await schedules.chain.balance(occurrence.schedule)
-            receipt = await TransactionSender(schedules.chain, STRANGER).send(ready)
+            receipt = await TransactionSender(schedules.chain, THIRD_PARTY).send(ready)
             paid = before - await schedules.chain.balance(occurrence.schedule)
             block = await anvil.request("eth_getBlockByNumber", hex(receipt.block), False)
             # The tip of local transactions exceeds what is refunded where the base fee is low.
@@ -291,6 +291,6 @@ async def test_schedules_for_events_are_told_like_the_others(shared_chain: Share
         await sender.send(schedules.create_for_events(me, "service", event, LIMITS, 0))
         (stands,) = await schedules.event_overview()
         assert (stands.starts, stands.owner, stands.next_at) == (f"event of {machine}", me, None)
-        assert await schedules.one(stands.schedule) == stands
+        assert await schedules.get_overview(stands.schedule) == stands
         assert (await schedules.limits(stands.schedule)) == LIMITS
-        assert "no deposit" in (await inquire(schedules, stands.schedule)).standing.sentence
+        assert "no deposit" in (await diagnose_schedule(schedules, stands.schedule)).standing.sentence

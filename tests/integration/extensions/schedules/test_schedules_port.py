@@ -8,7 +8,7 @@ import pytest
 from event_schedules import due_occurrences, event_schedules
 from shared_chain import SharedChain
 
-from agent.starting_event_checks import StartingEvents
+from agent.starting_event_checks import StartingEventChecks
 from hourglass import Context, Workflow, at_time
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Receipt
@@ -19,21 +19,21 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts import restarts
 from hourglass.extensions.schedules.contracts.calls import (
-    creation,
-    creation_for_events,
-    replacement,
-    restart,
-    start,
+    build_create_call,
+    build_create_for_events_call,
+    encode_replace,
+    encode_restart,
+    encode_start,
 )
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
-    Begun,
     EventSchedule,
     Limits,
     NotStarted,
     Occurrence,
     Overview,
+    StartedExecution,
     StartOccurrence,
 )
 from hourglass.reasons import Reason
@@ -41,7 +41,7 @@ from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
     SECOND,
-    STRANGER,
+    THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
     ChainUnderTest,
@@ -53,15 +53,15 @@ from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.occurrences import following
+from hourglass.workflow.occurrences import next_occurrence_after
 from hourglass.workflow.schedules import Schedule, schedule
-from hourglass.workflow.start_rules import LargeEvent
+from hourglass.workflow.start_rules import MinimumAmountEvent
 from hourglass.workflow.starting_event import (
     MAX_DATA_BYTES,
     MAX_EVENT_AGE_S,
     StartingEvent,
-    event_in,
-    payload_of,
+    decode_event_payload,
+    encode_event_payload,
 )
 
 ETHER = 10**18
@@ -91,7 +91,7 @@ class Scene:
 
     async def made(self, terms: Schedule, limits: Limits = LIMITS, deposit: int = ETHER) -> Overview:
         """Its first occurrence is the next one."""
-        call = creation(
+        call = build_create_call(
             self.schedules.address, self.me, ONE_PHASE.name, terms, limits, await self.now(), deposit
         )
         await self.world.send(call)
@@ -118,17 +118,17 @@ class Scene:
     async def start(self, occurrence: Occurrence) -> ExecutionId | None:
         """By anybody. None: it was skipped."""
         await self.charge()
-        ready = await self.schedules.prepare(occurrence, STRANGER.address)
+        ready = await self.schedules.prepare(occurrence, THIRD_PARTY.address)
         assert isinstance(ready, StartOccurrence), ready
-        return begun_by(await self.world.send(ready, STRANGER))
+        return begun_by(await self.world.send(ready, THIRD_PARTY))
 
-    async def refusal(self, occurrence: Occurrence) -> NotStarted:
+    async def delivery_failure_message(self, occurrence: Occurrence) -> NotStarted:
         await self.charge()
-        refused = await self.schedules.prepare(occurrence, STRANGER.address)
+        refused = await self.schedules.prepare(occurrence, THIRD_PARTY.address)
         assert isinstance(refused, NotStarted)
         return refused
 
-    async def complete(self, execution: ExecutionId) -> None:
+    async def backfill(self, execution: ExecutionId) -> None:
         await self.world.send(await self.world.submission(execution, FIRST, b"done"))
 
 
@@ -146,7 +146,7 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
             async def charged() -> None:
                 pass
 
-            await world.registered(ONE_PHASE)
+            await world.register_workflow(ONE_PHASE)
             yield Scene(world, MemorySchedules(world.chain), charged)
         return
     async with (
@@ -159,7 +159,7 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
             await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(GWEI))
             await anvil.mine()
 
-        await world.registered(ONE_PHASE)
+        await world.register_workflow(ONE_PHASE)
         yield Scene(world, EvmSchedules(world.chain, deployed.schedules), charge)
 
 
@@ -174,7 +174,7 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     assert (made.owner, made.creator, made.workflow) == (scene.me, scene.me, ONE_PHASE.name)
     assert (made.is_paused, made.balance_wei) == (False, ETHER)
     at = Occurrence(made.schedule, first)
-    early = await scene.refusal(at)
+    early = await scene.delivery_failure_message(at)
     assert early == NotStarted(Reason.NOT_DUE, f"NotDue({first})", is_over=True)
     assert await scene.due() == ()
 
@@ -185,7 +185,7 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     execution = await scene.world.chain.execution(started)
     assert execution is not None
     assert (execution.initiator, execution.payload) == (made.schedule, b"ETH/USD")
-    assert (await scene.refusal(at)).is_over
+    assert (await scene.delivery_failure_message(at)).is_over
     stands = await scene.stands()
     assert stands.next_at == first + 3 * HOUR
     assert 0 < ETHER - stands.balance_wei < ETHER // 100
@@ -204,10 +204,10 @@ async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     second = Occurrence(made.schedule, made.next_at + 60)
     await scene.until(second.at)
     if overlap == "wait":
-        refused = await scene.refusal(second)
+        refused = await scene.delivery_failure_message(second)
         assert refused == NotStarted(Reason.NOT_DUE, f"StillRunning(0x{before.hex()})")
         assert await scene.due() == ()
-        await scene.complete(before)
+        await scene.backfill(before)
     assert await scene.due() == (second,)
     assert (await scene.start(second) is None) == (overlap == "skip")
     assert (await scene.stands()).next_at == second.at + 60
@@ -232,7 +232,9 @@ async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_com
     await scene.until(first + 5)
     assert (await scene.stands()).is_paused
     assert await scene.due() == ()
-    assert await scene.refusal(Occurrence(made.schedule, first)) == NotStarted(Reason.NOT_DUE, "Paused()")
+    assert await scene.delivery_failure_message(Occurrence(made.schedule, first)) == NotStarted(
+        Reason.NOT_DUE, "Paused()"
+    )
     await scene.by_owner(made.schedule, "setPaused", False)
     assert (await scene.stands()).next_at == first + HOUR
 
@@ -240,7 +242,7 @@ async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_com
     await scene.start(Occurrence(made.schedule, first + HOUR))
     assert (await scene.stands()).next_at is None
     await scene.until(first + 3 * HOUR)
-    refused = await scene.refusal(Occurrence(made.schedule, first + 2 * HOUR))
+    refused = await scene.delivery_failure_message(Occurrence(made.schedule, first + 2 * HOUR))
     assert refused == NotStarted(Reason.NOT_DUE, "NotDue(0)", is_over=True)
 
 
@@ -249,7 +251,7 @@ async def test_cron_expressions_come_round_as_the_contract_has_them(scene: Scene
     terms, since = schedule(expression), await scene.now()
     for _ in range(3):
         made = await scene.made(terms)
-        assert made.next_at == following(terms, since)
+        assert made.next_at == next_occurrence_after(terms, since)
         assert made.next_at is not None
         since = made.next_at
         await scene.until(since + 61)
@@ -266,7 +268,7 @@ async def test_what_cannot_be_paid_is_not_started(
     made = await scene.made(schedule("1m"), limits, deposit)
     assert made.next_at is not None
     await scene.until(made.next_at)
-    refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
+    refused = await scene.delivery_failure_message(Occurrence(made.schedule, made.next_at))
     assert (refused.reason, refused.is_over) == (Reason.SCHEDULE_UNPAID, False)
     assert refused.detail.startswith(says)
     assert len(await scene.due()) == 1, "it stays due"
@@ -277,7 +279,7 @@ async def test_a_schedule_without_ether_is_not_listed_as_due(scene: Scene) -> No
     assert made.next_at is not None
     await scene.until(made.next_at)
     assert await scene.due() == ()
-    refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
+    refused = await scene.delivery_failure_message(Occurrence(made.schedule, made.next_at))
     assert refused.detail.startswith("DepositTooSmall("), "asked for itself it tells why"
 
 
@@ -300,7 +302,7 @@ async def test_only_its_owner_changes_it_and_takes_the_deposit_back(scene: Scene
     made = await scene.made(schedule("1h"))
     call = CallContract(made.schedule, load_contract("TimedSchedule").call("withdraw", 2**256 - 1))
     with pytest.raises(RevertedError):
-        await TransactionSender(scene.world.chain, STRANGER).send(call)
+        await TransactionSender(scene.world.chain, THIRD_PARTY).send(call)
     await scene.world.send(call)
     assert (await scene.stands()).balance_wei == 0
     await scene.world.send(CallContract(made.schedule, b"", 5))
@@ -313,9 +315,11 @@ async def test_only_its_owner_changes_it_and_takes_the_deposit_back(scene: Scene
 async def waiting_for(
     scene: Scene, emitter: Address, topics: Sequence[bytes], at_least: int = 0
 ) -> EventSchedule:
-    event = LargeEvent(emitter, tuple(topics), at_least)
+    event = MinimumAmountEvent(emitter, tuple(topics), at_least)
     where = scene.schedules.address
-    await scene.world.send(creation_for_events(where, scene.me, ONE_PHASE.name, event, LIMITS, ETHER))
+    await scene.world.send(
+        build_create_for_events_call(where, scene.me, ONE_PHASE.name, event, LIMITS, ETHER)
+    )
     return (await event_schedules(scene.schedules))[-1]
 
 
@@ -324,9 +328,9 @@ async def test_catch_up_ends_by_an_events_age_not_its_depth(scene: Scene) -> Non
     emitter = await world.log([MOVED], b"")
     made = replace(await waiting_for(scene, emitter, (MOVED,)), since=BlockNumber(0))
     await world.advance(CATCH_UP_S - 600)
-    assert len((await scene.schedules.happened((made,), None)).occurrences) == 1
+    assert len((await scene.schedules.scan_events((made,), None)).occurrences) == 1
     await world.advance(1_200)
-    assert (await scene.schedules.happened((made,), None)).occurrences == ()
+    assert (await scene.schedules.scan_events((made,), None)).occurrences == ()
 
 
 async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) -> None:
@@ -343,16 +347,16 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
     )
     head = (await world.chain.head()).number
     assert made.since == head
-    assert await schedules.happened((made,), None) == await schedules.happened((made,), BlockNumber(0))
-    assert (await schedules.happened((made,), None)).occurrences == ()
+    assert await schedules.scan_events((made,), None) == await schedules.scan_events((made,), BlockNumber(0))
+    assert (await schedules.scan_events((made,), None)).occurrences == ()
 
     # Its first event is one that another schedule finds.
-    found = await schedules.happened((replace(made, topics=(MOVED,), since=BlockNumber(0)),), None)
+    found = await schedules.scan_events((replace(made, topics=(MOVED,), since=BlockNumber(0)),), None)
     (occurrence,) = found.occurrences
     assert occurrence == Occurrence(
         made.address, early.block, StartingEvent(emitter, early.tx_hash, 0, (MOVED, b"\x01" * 32), b"early")
     )
-    refused = await scene.refusal(occurrence)
+    refused = await scene.delivery_failure_message(occurrence)
     assert refused == NotStarted(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
 
     event = StartingEvent(emitter, b"\x07" * 32, 3, (MOVED, b"\x01" * 32, b"\x02" * 32), b"moved")
@@ -361,16 +365,16 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
     assert started is not None
     execution = await world.chain.execution(started)
     assert execution is not None
-    assert (execution.initiator, event_in(execution.payload)) == (made.address, event)
+    assert (execution.initiator, decode_event_payload(execution.payload)) == (made.address, event)
     running = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
-    assert await scene.refusal(wanted) == running
-    begun = Begun(made.address, started)
-    assert await schedules.begun((made,), STRANGER.address) == (begun,)
-    assert await schedules.begun((made,), scene.me) == ()
+    assert await scene.delivery_failure_message(wanted) == running
+    begun = StartedExecution(made.address, started)
+    assert await schedules.started_executions((made,), THIRD_PARTY.address) == (begun,)
+    assert await schedules.started_executions((made,), scene.me) == ()
 
     # Nothing is ever owed.
-    await scene.complete(started)
-    unpaid = await schedules.prepare_payment(begun, STRANGER.address)
+    await scene.backfill(started)
+    unpaid = await schedules.prepare_payment(begun, THIRD_PARTY.address)
     assert isinstance(unpaid, NotStarted)
     assert (unpaid.reason, unpaid.is_over) == (Reason.NOT_DUE, True)
 
@@ -382,10 +386,10 @@ def moved(made: EventSchedule, amount: int = 5) -> Occurrence:
 
 async def test_the_schedule_pays_for_its_owner_and_listed_aggregators_alone(scene: Scene) -> None:
     world, made = scene.world, await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
-    assert STRANGER.address in await scene.schedules.aggregators()
+    assert THIRD_PARTY.address in await scene.schedules.aggregators()
     await world.send(CallContract(UNLISTED.address, b"", ETHER))
     paid = []
-    for number, who in enumerate((UNLISTED, STRANGER, world.admin)):
+    for number, who in enumerate((UNLISTED, THIRD_PARTY, world.admin)):
         before = await world.chain.balance(made.address)
         await scene.charge()
         ready = await scene.schedules.prepare(moved(made, number), who.address)
@@ -402,7 +406,7 @@ async def test_an_event_whose_execution_failed_without_a_result_is_started_again
     assert first is not None
 
     async def again(which: ExecutionId) -> ExecutionId | None:
-        return begun_by(await world.send(CallContract(made.address, restart(which)), STRANGER))
+        return begun_by(await world.send(CallContract(made.address, encode_restart(which)), THIRD_PARTY))
 
     with pytest.raises(RevertedError, match="NothingToRestart"):
         await again(first)  # it still runs
@@ -416,7 +420,7 @@ async def test_an_event_whose_execution_failed_without_a_result_is_started_again
     assert one.payload == other.payload
     with pytest.raises(RevertedError, match="NothingToRestart"):
         await again(first)  # it is not the latest
-    await scene.complete(second)
+    await scene.backfill(second)
     with pytest.raises(RevertedError, match="NothingToRestart"):
         await again(second)
 
@@ -429,23 +433,23 @@ async def test_a_long_event_is_told_by_its_hash_and_started_again_like_any_other
     assert started is not None
     execution = await world.chain.execution(started)
     assert execution is not None
-    assert execution.payload == payload_of(long)
+    assert execution.payload == encode_event_payload(long)
     running = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
-    assert await scene.refusal(happened) == running
+    assert await scene.delivery_failure_message(happened) == running
     await world.advance(HOUR)
     await world.send(CheckPhaseTimeout(started, FIRST))
     again = await scene.start(happened)
     assert again not in (None, started)
 
     longer = replace(long, data=bytes(MAX_DATA_BYTES + 1))
-    refused = await scene.refusal(replace(happened, event=longer))
+    refused = await scene.delivery_failure_message(replace(happened, event=longer))
     assert refused.detail.startswith("PayloadTooLarge(8192, ")
     assert refused.is_over, "it takes no other event's place"
 
 
 async def test_smaller_amounts_start_nothing(scene: Scene) -> None:
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,), at_least=1_000)
-    refused = await scene.refusal(moved(made, 999))
+    refused = await scene.delivery_failure_message(moved(made, 999))
     assert refused == NotStarted(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
     assert await scene.start(moved(made, 1_000)) is not None
 
@@ -453,7 +457,7 @@ async def test_smaller_amounts_start_nothing(scene: Scene) -> None:
 async def test_a_log_has_one_form(scene: Scene) -> None:
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
     event = StartingEvent(made.emitter, b"\x07" * 32, 3, (MOVED, *[b"\x01" * 32] * 5), b"")
-    refused = await scene.refusal(Occurrence(made.address, made.since, event))
+    refused = await scene.delivery_failure_message(Occurrence(made.address, made.since, event))
     assert refused.detail == "OtherEvent()"
 
 
@@ -475,14 +479,14 @@ async def test_operators_learn_from_which_block_on_a_schedule_counts_events(scen
 async def test_schedules_are_listed_with_what_they_have_due(scene: Scene) -> None:
     made = await scene.made(schedule("1h", overlap="start"))
     waits = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
-    (timed,) = await scene.schedules.served(for_events=False)
+    (timed,) = await scene.schedules.list_served(for_events=False)
     assert (timed.schedule, timed.next_at, timed.due_at) == (made.schedule, made.next_at, None)
-    assert timed.is_own
+    assert timed.is_creator_owned
     assert made.next_at is not None
     await scene.until(made.next_at)
-    (due,) = await scene.schedules.stand([made.schedule])
+    (due,) = await scene.schedules.read_overviews([made.schedule])
     assert due.due_at == made.next_at
-    (listed,) = await scene.schedules.served(for_events=True)
+    (listed,) = await scene.schedules.list_served(for_events=True)
     assert listed.awaits == waits
 
 
@@ -532,7 +536,7 @@ async def started_early(scene: Scene) -> tuple[ExecutionId, Occurrence]:
     """Return a third party's execution, and its event, which counts as being in the latest block."""
     occurrence = moved(await waiting_for(scene, Address(b"\x07" * 20), (MOVED,)))
     await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
-    early = await sent(scene, occurrence.schedule, start(occurrence), UNLISTED)
+    early = await sent(scene, occurrence.schedule, encode_start(occurrence), UNLISTED)
     await scene.world.advance(1)
     return early, replace(occurrence, at=(await scene.world.chain.head()).number)
 
@@ -542,7 +546,9 @@ async def rejection(scene: Scene, execution: ExecutionId, occurrence: Occurrence
     assert occurrence.event is not None
     chain = scene.world.chain
     seen = (await chain.head()).number
-    found = await StartingEvents(chain).check(execution, occurrence.event, BlockNumber(occurrence.at), seen)
+    found = await StartingEventChecks(chain).check(
+        execution, occurrence.event, BlockNumber(occurrence.at), seen
+    )
     return None if found is None else found.reason
 
 
@@ -558,35 +564,35 @@ def register_alarm(scene: Scene, is_skipped: bool, timeout_s: int = TIMEOUT_S) -
         workflow.conditional(**common, when=at_time(2**31), skip_if_unmet=True)(alarm)
     else:
         workflow.immediate(**common, on_failure="continue")(alarm)
-    return scene.world.registered(workflow.compile())
+    return scene.world.register_workflow(workflow.compile())
 
 
 async def test_an_early_start_is_rejected_and_replaced_at_once(scene: Scene) -> None:
     early, occurrence = await started_early(scene)
     assert await rejection(scene, early, occurrence) is Reason.STARTED_BEFORE_EVENT
     with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
-        await sent(scene, occurrence.schedule, replacement(early), UNLISTED)
+        await sent(scene, occurrence.schedule, encode_replace(early), UNLISTED)
     again = await scene.start(occurrence)
     assert again is not None
     assert await rejection(scene, again, occurrence) is None
     cancelled = await scene.world.chain.execution(early)
     assert cancelled is not None
     assert cancelled.status is ExecutionStatus.CANCELLED
-    assert (await scene.refusal(occurrence)).is_over, "a timely execution is left alone"
+    assert (await scene.delivery_failure_message(occurrence)).is_over, "a timely execution is left alone"
     with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
-        await sent(scene, occurrence.schedule, replacement(again), STRANGER)
+        await sent(scene, occurrence.schedule, encode_replace(again), THIRD_PARTY)
 
 
 async def test_an_early_start_with_a_result_is_rejected_and_never_repeated(scene: Scene) -> None:
     """Agents of earlier releases sign early starts."""
-    await scene.world.registered(replace(TWO_PHASES, name=ONE_PHASE.name))
+    await scene.world.register_workflow(replace(TWO_PHASES, name=ONE_PHASE.name))
     early, occurrence = await started_early(scene)
-    await scene.complete(early)
+    await scene.backfill(early)
     assert await rejection(scene, early, occurrence) is Reason.STARTED_BEFORE_EVENT
-    assert (await scene.refusal(occurrence)).is_over
+    assert (await scene.delivery_failure_message(occurrence)).is_over
     await scene.world.advance(HOUR)
     await scene.world.send(CheckPhaseTimeout(early, SECOND))
-    refused = await scene.refusal(occurrence)
+    refused = await scene.delivery_failure_message(occurrence)
     assert (refused.is_over, refused.may_restart) == (True, False)
 
 
@@ -599,26 +605,26 @@ async def test_an_early_start_that_completed_without_a_result_is_restarted(
     await scene.world.advance(TIMEOUT_S + 1)
     await scene.world.send(CheckPhaseTimeout(early, FIRST))
     with pytest.raises(RevertedError, match="NothingToRestart"):
-        await sent(scene, occurrence.schedule, restart(early), UNLISTED)
+        await sent(scene, occurrence.schedule, encode_restart(early), UNLISTED)
     timely = await scene.start(occurrence)
     assert timely is not None
     assert await rejection(scene, timely, occurrence) is None
 
     await scene.world.advance(TIMEOUT_S + 1)
     await scene.world.send(CheckPhaseTimeout(timely, FIRST))
-    ready = await scene.schedules.prepare(occurrence, STRANGER.address)
+    ready = await scene.schedules.prepare(occurrence, THIRD_PARTY.address)
     assert isinstance(ready, NotStarted) == is_skipped, "an unmet condition is final, an outage is not"
 
 
 async def test_an_early_start_is_found_however_many_blocks_before_its_event(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restarts, "MOST_PAGES", 1)
+    monkeypatch.setattr(restarts, "MAX_PAGES", 1)
     monkeypatch.setattr(restarts, "wide_ranges", lambda: RangeSize(1))
     _, occurrence = await started_early(scene)
     await scene.world.advance(1)
     occurrence = replace(occurrence, at=occurrence.at + 1)
-    assert (await scene.refusal(occurrence)).may_restart
+    assert (await scene.delivery_failure_message(occurrence)).may_restart
     assert await scene.start(occurrence) is not None
 
 
@@ -632,9 +638,12 @@ async def test_an_old_event_is_neither_restarted_by_a_third_party_nor_paid_for_n
     await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
     await scene.world.advance(90 * MAX_EVENT_AGE_S)
     with pytest.raises(RevertedError, match="RestartWindowClosed"):
-        await sent(scene, made.address, restart(first), UNLISTED)
-    for occurrence, data, sender in ((failed, restart(first), STRANGER), (missed, start(missed), UNLISTED)):
-        refused = await scene.refusal(occurrence)
+        await sent(scene, made.address, encode_restart(first), UNLISTED)
+    for occurrence, data, sender in (
+        (failed, encode_restart(first), THIRD_PARTY),
+        (missed, encode_start(missed), UNLISTED),
+    ):
+        refused = await scene.delivery_failure_message(occurrence)
         assert (refused.reason, refused.is_over, refused.may_restart) == (Reason.EVENT_TOO_OLD, True, False)
         late = await sent(scene, made.address, data, sender)
         assert await rejection(scene, late, occurrence) is Reason.EVENT_TOO_OLD
@@ -647,8 +656,8 @@ async def test_a_late_replacement_is_rejected(scene: Scene) -> None:
     timely = await scene.start(occurrence)
     await scene.world.advance(MAX_EVENT_AGE_S + 1)
     with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
-        await sent(scene, occurrence.schedule, replacement(timely), STRANGER)
-    late = await sent(scene, occurrence.schedule, replacement(timely), scene.world.admin)
+        await sent(scene, occurrence.schedule, encode_replace(timely), THIRD_PARTY)
+    late = await sent(scene, occurrence.schedule, encode_replace(timely), scene.world.admin)
     assert await rejection(scene, late, occurrence) is Reason.EVENT_TOO_OLD
 
 
@@ -659,20 +668,20 @@ async def test_a_stream_that_a_third_party_started_is_replaced_at_once(scene: Sc
     async def price(ctx: Context) -> int:
         return 1
 
-    await scene.world.registered(workflow.compile())
+    await scene.world.register_workflow(workflow.compile())
     occurrence = moved(await waiting_for(scene, Address(b"\x07" * 20), (MOVED,)))
     await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
-    first = await sent(scene, occurrence.schedule, start(occurrence), UNLISTED)
+    first = await sent(scene, occurrence.schedule, encode_start(occurrence), UNLISTED)
     assert await scene.start(occurrence) not in (None, first)
-    assert (await scene.refusal(occurrence)).is_over, "the aggregator's own start stays"
+    assert (await scene.delivery_failure_message(occurrence)).is_over, "the aggregator's own start stays"
 
 
 async def test_an_aggregator_leaves_an_execution_that_the_owner_cancelled(scene: Scene) -> None:
     early, occurrence = await started_early(scene)
     await scene.by_owner(occurrence.schedule, "cancel", early)
-    refused = await scene.refusal(occurrence)
+    refused = await scene.delivery_failure_message(occurrence)
     assert (refused.is_over, refused.may_restart) == (True, False)
     with pytest.raises(RevertedError, match="NothingToRestart"):
-        await sent(scene, occurrence.schedule, restart(early), STRANGER)
-    again = await sent(scene, occurrence.schedule, restart(early), scene.world.admin)
+        await sent(scene, occurrence.schedule, encode_restart(early), THIRD_PARTY)
+    again = await sent(scene, occurrence.schedule, encode_restart(early), scene.world.admin)
     assert await rejection(scene, again, occurrence) is None

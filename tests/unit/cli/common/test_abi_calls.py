@@ -4,7 +4,7 @@ import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
-from hourglass.cli.common.abi_values import calldata_of
+from hourglass.cli.common.abi_values import build_calldata
 from hourglass.errors import ConfigError
 
 
@@ -20,11 +20,11 @@ from hourglass.errors import ConfigError
 def test_a_function_and_its_arguments_become_the_call_that_a_contract_reads(
     call: str, arguments: str, signature: bytes, types: list[str], values: tuple[object, ...]
 ) -> None:
-    assert calldata_of(call, arguments) == keccak(signature)[:4] + encode(types, values)
+    assert build_calldata(call, arguments) == keccak(signature)[:4] + encode(types, values)
 
 
 def test_calldata_may_be_given_as_it_is() -> None:
-    assert calldata_of("0x8456cb59") == calldata_of("pause()") == bytes.fromhex("8456cb59")
+    assert build_calldata("0x8456cb59") == build_calldata("pause()") == bytes.fromhex("8456cb59")
 
 
 @pytest.mark.parametrize(
@@ -39,4 +39,4 @@ def test_calldata_may_be_given_as_it_is() -> None:
 )
 def test_what_is_no_call_is_refused_with_the_reason(call: str, arguments: str, said: str) -> None:
     with pytest.raises(ConfigError, match=said):
-        calldata_of(call, arguments)
+        build_calldata(call, arguments)

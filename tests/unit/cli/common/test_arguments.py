@@ -9,12 +9,12 @@ from web_server import listening
 
 from hourglass.chain.config import ChainConfig
 from hourglass.cli.common.arguments import (
-    address_of,
-    data_of,
-    execution_known,
-    execution_of,
-    payload_of,
-    phase_of,
+    parse_address_argument,
+    parse_execution_id,
+    parse_hex_option,
+    parse_payload,
+    resolve_execution_id,
+    resolve_phase,
 )
 from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import phase
@@ -33,7 +33,7 @@ def said(read: Callable[[], object]) -> str:
 
 @pytest.mark.parametrize("text", ["0x" + "ab" * 32, "ab" * 32])
 def test_an_execution_is_its_64_digits(text: str) -> None:
-    assert execution_of(text) == ExecutionId(b"\xab" * 32)
+    assert parse_execution_id(text) == ExecutionId(b"\xab" * 32)
 
 
 @pytest.mark.parametrize(
@@ -41,14 +41,14 @@ def test_an_execution_is_its_64_digits(text: str) -> None:
 )
 def test_what_has_other_digits_is_no_execution(text: str) -> None:
     assert (
-        said(lambda: execution_of(text))
+        said(lambda: parse_execution_id(text))
         == f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits."
     )
 
 
 @pytest.mark.parametrize("digits", ["ab" * 20, "AB" * 20, str(Address(b"\xab" * 20))[2:]])
 def test_an_address_is_its_40_digits_in_small_letters_or_capitals_or_with_its_checksum(digits: str) -> None:
-    assert address_of("0x" + digits) == Address(b"\xab" * 20)
+    assert parse_address_argument("0x" + digits) == Address(b"\xab" * 20)
 
 
 @pytest.mark.parametrize("change", [("7419", "7149"), ("Baa", "BaA")])
@@ -56,45 +56,45 @@ def test_a_mistyped_address_is_known_by_its_capitals_before_anything_is_paid_to_
     change: tuple[str, str],
 ) -> None:
     told = "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"
-    assert str(address_of(told)) == told
-    assert "invalid checksum" in said(lambda: address_of(told.replace(*change)))
+    assert str(parse_address_argument(told)) == told
+    assert "invalid checksum" in said(lambda: parse_address_argument(told.replace(*change)))
 
 
 @pytest.mark.parametrize("text", ["", "0x12", "ab" * 20, "0x" + "zz" * 20])
 def test_what_has_other_digits_is_no_address(text: str) -> None:
-    assert "is not an address" in said(lambda: address_of(text))
+    assert "is not an address" in said(lambda: parse_address_argument(text))
 
 
 @pytest.mark.parametrize(("text", "index"), [("agree", 0), ("0", 0), ("update", 2), ("2", 2)])
 def test_a_phase_has_a_name_and_a_number(text: str, index: int) -> None:
-    assert phase_of(DEFINITION, text) == index
+    assert resolve_phase(DEFINITION, text) == index
 
 
 def test_a_name_that_looks_like_a_number_is_a_name_first() -> None:
     crossed = WorkflowDefinition("w", (phase("1"), phase("0")))
-    assert phase_of(crossed, "1") == 0
-    assert phase_of(DEFINITION, "1") == 1
+    assert resolve_phase(crossed, "1") == 0
+    assert resolve_phase(DEFINITION, "1") == 1
 
 
 @pytest.mark.parametrize("text", ["3", "-1", "Agree", "", "٢"])
 def test_a_phase_that_there_is_not_is_answered_with_those_that_there_are(text: str) -> None:
-    assert said(lambda: phase_of(DEFINITION, text)).endswith("it has 'agree', '1', 'update'.")
+    assert said(lambda: resolve_phase(DEFINITION, text)).endswith("it has 'agree', '1', 'update'.")
 
 
 def test_a_payload_is_text_or_hexadecimal_or_a_file(tmp_path: Path) -> None:
     (tmp_path / "payload").write_bytes(b"\x00\xff")
-    assert payload_of("ETH/USD") == b"ETH/USD"
-    assert payload_of("0x00ff") == b"\x00\xff"
-    assert payload_of(f"@{tmp_path / 'payload'}") == b"\x00\xff"
-    assert payload_of("") == b""
-    assert "--input @nowhere" in said(lambda: payload_of("@nowhere"))
-    assert "--input 0xf" in said(lambda: payload_of("0xf"))
+    assert parse_payload("ETH/USD") == b"ETH/USD"
+    assert parse_payload("0x00ff") == b"\x00\xff"
+    assert parse_payload(f"@{tmp_path / 'payload'}") == b"\x00\xff"
+    assert parse_payload("") == b""
+    assert "--input @nowhere" in said(lambda: parse_payload("@nowhere"))
+    assert "--input 0xf" in said(lambda: parse_payload("0xf"))
 
 
 def test_data_is_hexadecimal() -> None:
-    assert data_of("0x00ff", "--data") == data_of("00ff", "--data") == b"\x00\xff"
-    assert data_of("0x", "--data") == b""
-    assert said(lambda: data_of("price", "--data")) == "--data 'price' is not hexadecimal."
+    assert parse_hex_option("0x00ff", "--data") == parse_hex_option("00ff", "--data") == b"\x00\xff"
+    assert parse_hex_option("0x", "--data") == b""
+    assert said(lambda: parse_hex_option("price", "--data")) == "--data 'price' is not hexadecimal."
 
 
 ONE, OTHER, THIRD = ("0x" + begun + "0" * 56 for begun in ("abcd1234", "abcd5678", "12345678"))
@@ -104,7 +104,7 @@ MACHINE = "0x" + "11" * 20
 
 
 async def known(text: str, user: str = "") -> str:
-    """What `execution_known` finds where three executions have started, or what it says."""
+    """What `resolve_execution_id` finds where three executions have started, or what it says."""
 
     async def answer(request: web.Request) -> web.Response:
         if user and request.headers.get("Authorization") != "Basic dXNlcjp0b3Agc2VjcmV0":
@@ -117,7 +117,7 @@ async def known(text: str, user: str = "") -> str:
         url = url.replace("//", f"//{user}")
         chain = ChainConfig(rpc_url=url, chain_id=1, state_machine=MACHINE)
         try:
-            return "0x" + (await execution_known(text, chain)).hex()
+            return "0x" + (await resolve_execution_id(text, chain)).hex()
         except ConfigError as error:
             return error.detail
 
@@ -147,5 +147,5 @@ async def test_without_an_answer_from_the_chain_the_whole_id_is_asked_for() -> N
 async def known_refusal(chain: ChainConfig) -> str:
     """Why the beginning of an id is refused on this chain."""
     with pytest.raises(ConfigError) as caught:
-        await execution_known("0xabcd", chain)
+        await resolve_execution_id("0xabcd", chain)
     return caught.value.detail

@@ -18,7 +18,7 @@ from shell_completion import completed
 
 from hourglass.cli.app import app
 from hourglass.cli.commands import COMMANDS
-from hourglass.cli.common.completion import STARTED
+from hourglass.cli.common.completion import EXECUTION_STARTED_EVENT
 
 NETWORK = """
 chain: {rpc_url: "http://127.0.0.1:1", chain_id: 1, state_machine: "0x1111111111111111111111111111111111111111"}
@@ -169,4 +169,4 @@ def test_executions_are_found_by_the_contract_s_own_event() -> None:
         files("hourglass.chain").joinpath("abi", "WorkflowStateMachine.json").read_text("utf-8")
     )
     (event,) = (one for one in compiled["abi"] if one.get("name") == "WorkflowExecutionStarted")
-    assert f"{event['name']}({','.join(one['type'] for one in event['inputs'])})" == STARTED
+    assert f"{event['name']}({','.join(one['type'] for one in event['inputs'])})" == EXECUTION_STARTED_EVENT

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.context import AccountContext, Context, with_options
+from hourglass.cli.common.context import AccountContext, Context, wrap_command
 from hourglass.errors import ConfigError
 
 TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"
@@ -39,9 +39,9 @@ def connections(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 def test_a_command_has_the_options_of_its_context_and_output_last(network: Path) -> None:
     async def pause(context: AccountContext, schedule: str, output: str = "table") -> tuple[object, ...]:
-        return context.named, context.network.chain.chain_id, schedule, output
+        return context.explicit_file, context.network.chain.chain_id, schedule, output
 
-    run = with_options(pause)
+    run = wrap_command(pause)
     assert [*inspect.signature(run).parameters] == ["schedule", "key", "password_file", "network", "output"]
     given = {"schedule": "0x1", "key": None, "password_file": None, "network": network, "output": "json"}
     assert run(**given) == (network, 7, "0x1", "json")
@@ -51,7 +51,7 @@ def test_a_function_that_waits_for_nothing_stays_as_it_is() -> None:
     def show() -> None:
         """Show something."""
 
-    assert with_options(show) is show
+    assert wrap_command(show) is show
 
 
 def test_the_chain_is_opened_once_when_it_is_asked_for_and_closed_at_the_end(
@@ -62,7 +62,7 @@ def test_the_chain_is_opened_once_when_it_is_asked_for_and_closed_at_the_end(
         assert await context.chain() is await context.chain()
         assert connections == ["opened"]
 
-    with_options(read)(network=network)
+    wrap_command(read)(network=network)
     assert connections == ["opened", "closed"]
 
 
@@ -71,5 +71,5 @@ def test_who_has_no_key_is_told_so_before_anything_is_opened(network: Path, conn
         await context.payer()
 
     with pytest.raises(ConfigError, match="has no `key`"):
-        with_options(pay)(network=network)
+        wrap_command(pay)(network=network)
     assert connections == []

@@ -6,16 +6,21 @@ import pytest
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.common.network import (
-    NEAR_BY,
+    DEFAULT_NETWORK_FILE,
     is_trusted_network,
     load_network,
     load_network_if_any,
-    paying_account,
+    load_paying_account,
 )
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.config.model_fields import part_at, required, section, settings_of
+from hourglass.cli.config.model_fields import (
+    annotation_at,
+    iter_setting_paths,
+    section_model,
+    unwrap_annotation,
+)
 from hourglass.cli.config.secret_references import secret_references
-from hourglass.cli.local.dev import pointer_to
+from hourglass.cli.local.dev import link_network_file
 from hourglass.errors import ConfigError
 from hourglass.project.trusted_files import trust
 from hourglass.reasons import Reason
@@ -36,8 +41,8 @@ def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.fixture
 def near_by(nowhere: Path) -> Path:
     """A folder above which there is one."""
-    (nowhere / NEAR_BY).parent.mkdir()
-    (nowhere / NEAR_BY).write_text(TEXT, "utf-8")
+    (nowhere / DEFAULT_NETWORK_FILE).parent.mkdir()
+    (nowhere / DEFAULT_NETWORK_FILE).write_text(TEXT, "utf-8")
     return nowhere
 
 
@@ -84,12 +89,12 @@ def test_a_command_acts_as_the_key_that_it_is_given_else_as_the_network_s_own(ne
         (near_by / name).write_text(secret.hex(), "utf-8")
     network = load_network(None)
     with pytest.raises(ConfigError) as caught:
-        paying_account(network)
+        load_paying_account(network)
     assert "has no `key`" in caught.value.detail
     keyed = NetworkConfig.model_validate({**network.model_dump(), "key": {"file": "own"}})
-    assert paying_account(keyed).address == address_of(OWN)
-    assert paying_account(keyed, Path("other")).address == address_of(OTHER)
-    assert paying_account(network, Path("other")).address == address_of(OTHER)
+    assert load_paying_account(keyed).address == address_of(OWN)
+    assert load_paying_account(keyed, Path("other")).address == address_of(OTHER)
+    assert load_paying_account(network, Path("other")).address == address_of(OTHER)
 
 
 def test_operators_have_their_names_and_aggregators_are_asked_however_they_are_written(nowhere: Path) -> None:
@@ -144,26 +149,33 @@ def test_a_network_that_was_found_brings_no_secret_from_elsewhere_until_it_is_al
     setting: str, text: str, near_by: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(near_by / "settings"))
-    (near_by / NEAR_BY).write_text(text, "utf-8")
+    (near_by / DEFAULT_NETWORK_FILE).write_text(text, "utf-8")
     with pytest.raises(ConfigError) as caught:
         load_network(None)
     assert caught.value.reason is Reason.UNTRUSTED_FILE
-    for said in (f"`{setting}`", f"{near_by / NEAR_BY}, line ", f"`hourglass trust {near_by / NEAR_BY}`"):
+    for said in (
+        f"`{setting}`",
+        f"{near_by / DEFAULT_NETWORK_FILE}, line ",
+        f"`hourglass trust {near_by / DEFAULT_NETWORK_FILE}`",
+    ):
         assert said in caught.value.detail
-    named = load_network(near_by / NEAR_BY)
-    trust(near_by / NEAR_BY)
+    named = load_network(near_by / DEFAULT_NETWORK_FILE)
+    trust(near_by / DEFAULT_NETWORK_FILE)
     assert load_network(None) == named
 
 
 def test_every_setting_that_names_a_file_or_a_variable_counts_as_a_secret_from_elsewhere() -> None:
     sections = [
         NetworkConfig,
-        *filter(None, (section(part_at(NetworkConfig, one)) for one in settings_of(NetworkConfig))),
+        *filter(
+            None,
+            (section_model(annotation_at(NetworkConfig, one)) for one in iter_setting_paths(NetworkConfig)),
+        ),
     ]
     checked = 0
     for model in sections:
         for name, field in model.model_fields.items():
-            kind = required(field.annotation)
+            kind = unwrap_annotation(field.annotation)
             if kind is Path or "env" in name.split("_") or "file" in name.split("_"):
                 value = Path("x") if kind is Path else "x"
                 assert [*secret_references(model.model_construct(**{name: value}))], (
@@ -175,7 +187,9 @@ def test_every_setting_that_names_a_file_or_a_variable_counts_as_a_secret_from_e
 
 def test_a_network_that_was_found_may_name_what_lies_beside_it(near_by: Path) -> None:
     """As DevKit's commands write it."""
-    (near_by / NEAR_BY).write_text(f"{TEXT}key: {{file: '{near_by}/.hourglass/run/app.key'}}\n", "utf-8")
+    (near_by / DEFAULT_NETWORK_FILE).write_text(
+        f"{TEXT}key: {{file: '{near_by}/.hourglass/run/app.key'}}\n", "utf-8"
+    )
     assert load_network(None).key is not None
 
 
@@ -183,24 +197,24 @@ def test_links_in_somebody_s_project_bring_no_secret_either(near_by: Path) -> No
     """The reader's own `.env` lies beside the file that the link leads to."""
     (near_by / ".env").write_text("secret")
     (near_by / "network.yaml").write_text(f"{TEXT}token_file: {near_by}/.env\n", "utf-8")
-    (near_by / NEAR_BY).unlink()
-    (near_by / NEAR_BY).symlink_to("../network.yaml")
+    (near_by / DEFAULT_NETWORK_FILE).unlink()
+    (near_by / DEFAULT_NETWORK_FILE).symlink_to("../network.yaml")
     with pytest.raises(ConfigError, match=r"`token_file` names the file .*\.env"):
         load_network(None)
-    (near_by / NEAR_BY).unlink()
-    (near_by / NEAR_BY).symlink_to(near_by / "network.yaml")
+    (near_by / DEFAULT_NETWORK_FILE).unlink()
+    (near_by / DEFAULT_NETWORK_FILE).symlink_to(near_by / "network.yaml")
     near_by.chmod(0o700)
     with pytest.raises(ConfigError, match="token_file"):
         load_network(None)
-    (near_by / NEAR_BY).unlink()
+    (near_by / DEFAULT_NETWORK_FILE).unlink()
     (near_by / ".hourglass").rmdir()
     (near_by / ".hourglass").symlink_to(".")
     with pytest.raises(ConfigError, match="token_file"):
         load_network(None)
     (near_by / ".hourglass").unlink()
-    (near_by / NEAR_BY).parent.mkdir()
+    (near_by / DEFAULT_NETWORK_FILE).parent.mkdir()
     (near_by / ".hourglass" / "token").symlink_to("../.env")
-    (near_by / NEAR_BY).write_text(f"{TEXT}token_file: .hourglass/token\n", "utf-8")
+    (near_by / DEFAULT_NETWORK_FILE).write_text(f"{TEXT}token_file: .hourglass/token\n", "utf-8")
     with pytest.raises(ConfigError, match="token_file"):
         load_network(None)
 
@@ -209,8 +223,8 @@ def test_a_local_network_that_runs_here_needs_no_permission(nowhere: Path) -> No
     with temporary_folder() as folder:
         (folder / "user.key").write_text(OWN.hex())
         (folder / "network.yaml").write_text(f"{TEXT}key: {{file: {folder}/user.key}}\n", "utf-8")
-        with pointer_to(folder / "network.yaml"):
-            assert paying_account(load_network(None)).address == address_of(OWN)
-            assert is_trusted_network(nowhere / NEAR_BY)
+        with link_network_file(folder / "network.yaml"):
+            assert load_paying_account(load_network(None)).address == address_of(OWN)
+            assert is_trusted_network(nowhere / DEFAULT_NETWORK_FILE)
             folder.chmod(0o755)
-            assert not is_trusted_network(nowhere / NEAR_BY)
+            assert not is_trusted_network(nowhere / DEFAULT_NETWORK_FILE)

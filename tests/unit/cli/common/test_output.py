@@ -10,9 +10,17 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from hourglass.cli.common.output import MOST_OF_A_RESULT, Format, readable, say, show, show_one, styled
+from hourglass.cli.common.output import (
+    MAX_RESULT_CHARS,
+    Format,
+    format_result,
+    print_wrapped,
+    show,
+    show_record,
+    styled,
+)
 from hourglass.cli.common.screen import out, screen
-from hourglass.cli.executions.phase_tree import tree_of
+from hourglass.cli.executions.phase_tree import build_phase_tree
 
 HASH = "0x" + "5a" * 32
 ROWS = [
@@ -54,7 +62,7 @@ def test_prose_is_wrapped_and_an_id_stays_whole(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "40")
-    show_one(Format.table, {"definition hash": HASH, "why": "it was late, and the quorum did not wait"})
+    show_record(Format.table, {"definition hash": HASH, "why": "it was late, and the quorum did not wait"})
     assert capsys.readouterr().out.splitlines() == [
         f"definition hash  {HASH}",
         "why              it was late, and the",
@@ -67,7 +75,7 @@ def test_on_a_narrow_terminal_an_execution_says_how_it_stands(
 ) -> None:
     monkeypatch.setattr(out, "width", 60)
     with screen(live=False) as draw:
-        draw(tree_of(f"Execution {HASH}: COMPLETED", []))
+        draw(build_phase_tree(f"Execution {HASH}: COMPLETED", []))
     assert "COMPLETED" in capsys.readouterr().out
 
 
@@ -95,8 +103,8 @@ def test_who_wants_no_colours_gets_none(monkeypatch: pytest.MonkeyPatch) -> None
 def test_no_text_of_others_is_an_order_to_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     order = "a\x1b[2Jb"
     show(Format.table, order, [{"operator": order}])
-    show_one(Format.table, {"operator": order})
-    say(order)
+    show_record(Format.table, {"operator": order})
+    print_wrapped(order)
     assert capsys.readouterr().out.count("a\N{REPLACEMENT CHARACTER}[2Jb") == 4
 
 
@@ -119,9 +127,9 @@ def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> N
     [
         ("0x" + b"ETH/USD=5008".hex(), "ETH/USD=5008"),
         ("0x" + (500_100).to_bytes(32, "big").hex(), "500,100"),
-        ("0x" + "ff" * 100, "0x" + "ff" * (MOST_OF_A_RESULT // 2 - 1) + "…"),
+        ("0x" + "ff" * 100, "0x" + "ff" * (MAX_RESULT_CHARS // 2 - 1) + "…"),
         ("", ""),
     ],
 )
 def test_a_result_is_told_as_what_it_most_likely_says(result: str, told: str) -> None:
-    assert readable(result) == told
+    assert format_result(result) == told

@@ -24,11 +24,11 @@ class Screen(io.StringIO):
 
     def __init__(self) -> None:
         super().__init__()
-        self.drawn = threading.Event()
+        self.spinner = threading.Event()
 
     def write(self, text: str) -> int:
         if "Reading" in text:
-            self.drawn.set()
+            self.spinner.set()
         return super().write(text)
 
     def isatty(self) -> bool:
@@ -40,16 +40,16 @@ def screen(monkeypatch: pytest.MonkeyPatch) -> Screen:
     shown = Screen()
     monkeypatch.setattr(progress, "sys", SimpleNamespace(stderr=shown))
     monkeypatch.setattr(screens, "err", Console(file=shown, force_terminal=True, width=60))
-    monkeypatch.setattr(progress, "SOON_S", 0.0)
+    monkeypatch.setattr(progress, "SPINNER_DELAY_S", 0.0)
     return shown
 
 
 def test_a_terminal_sees_what_is_under_way_and_how_far_and_then_nothing_of_it(screen: Screen) -> None:
-    with progress.working("Reading"):
-        assert screen.drawn.wait(10)
-        screen.drawn.clear()
-        progress.got_to(1, 4)
-        assert screen.drawn.wait(10)
+    with progress.show_progress("Reading"):
+        assert screen.spinner.wait(10)
+        screen.spinner.clear()
+        progress.update_progress(1, 4)
+        assert screen.spinner.wait(10)
     assert "Reading … 25 %" in screen.getvalue()
     after = screen.getvalue().rsplit("Reading", 1)[1]
     assert "\x1b[2K" in after, "its line is erased"
@@ -57,23 +57,23 @@ def test_a_terminal_sees_what_is_under_way_and_how_far_and_then_nothing_of_it(sc
 
 
 def test_within_other_work_the_outer_one_is_told(screen: Screen) -> None:
-    with progress.working("Reading"), progress.working("something smaller"):
-        assert screen.drawn.wait(10)
+    with progress.show_progress("Reading"), progress.show_progress("something smaller"):
+        assert screen.spinner.wait(10)
     assert "smaller" not in screen.getvalue()
 
 
 def test_what_fails_leaves_nothing_either_and_the_next_work_is_shown(screen: Screen) -> None:
-    with pytest.raises(ValueError, match="no"), progress.working("Reading"):
+    with pytest.raises(ValueError, match="no"), progress.show_progress("Reading"):
         raise ValueError("no")
-    with progress.working("Reading"):
-        assert screen.drawn.wait(10)
+    with progress.show_progress("Reading"):
+        assert screen.spinner.wait(10)
 
 
 def test_a_pipe_sees_nothing(monkeypatch: pytest.MonkeyPatch, screen: Screen) -> None:
     monkeypatch.setattr(screen, "isatty", lambda: False)
     threads = threading.active_count()
-    with progress.working("Reading"):
-        progress.got_to(1, 2)
+    with progress.show_progress("Reading"):
+        progress.update_progress(1, 2)
         assert threading.active_count() == threads
     assert screen.getvalue() == ""
 

@@ -25,7 +25,7 @@ def test_a_call_is_told_with_its_receiver_its_addresses_and_its_ether() -> None:
         (CallContract(FACTORY, SALT + b"code"), f"deploy a contract to {address_of_creation(b'code')}"),
         (CallContract(OTHER, b"1234"), f"a call of {OTHER}"),
     ):
-        assert sending.in_words(call, CHAIN)[1] == words
+        assert sending.describe_call(call, CHAIN)[1] == words
 
 
 def test_a_command_that_fails_says_what_stands_and_whether_it_may_be_run_again(

@@ -13,7 +13,7 @@ import pytest
 from effort import PATIENCE
 
 from hourglass.cli.common import signals
-from hourglass.cli.common.signals import Stop, until_told_to_stop
+from hourglass.cli.common.signals import ShutdownRequest, run_until_signal
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +45,7 @@ async def test_a_node_that_is_told_to_stop_or_loses_its_terminal_cleans_up_and_e
             await asyncio.sleep(0)
             cleaned.append("socket")
 
-    await until_told_to_stop(node())
+    await run_until_signal(node())
     assert cleaned == ["socket"]
 
 
@@ -59,7 +59,7 @@ async def test_a_node_under_nohup_outlives_its_terminal() -> None:
 
     ended: list[str] = []
     try:
-        await until_told_to_stop(node())
+        await run_until_signal(node())
     finally:
         signal.signal(signal.SIGHUP, before)
     assert ended == ["by itself"]
@@ -68,7 +68,7 @@ async def test_a_node_under_nohup_outlives_its_terminal() -> None:
 async def test_a_task_that_swallows_a_cancellation_does_not_keep_its_node_alive(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(signals, "INSIST_S", 0.02)
+    monkeypatch.setattr(signals, "RECANCEL_INTERVAL_S", 0.02)
     swallowed: list[int] = []
 
     async def stubborn() -> None:
@@ -86,15 +86,15 @@ async def test_a_task_that_swallows_a_cancellation_does_not_keep_its_node_alive(
             await told_to_stop()
 
     async with asyncio.timeout(10 * PATIENCE):
-        await until_told_to_stop(node())
+        await run_until_signal(node())
     assert swallowed == [0, 1, 2]
 
 
 async def test_a_node_that_swallows_its_own_cancellation_ends_all_the_same(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(signals, "INSIST_S", 0.02)
-    monkeypatch.setattr(signals, "CLEAN_UP_S", 0.05)
+    monkeypatch.setattr(signals, "RECANCEL_INTERVAL_S", 0.02)
+    monkeypatch.setattr(signals, "CLEANUP_TIMEOUT_S", 0.05)
 
     async def node() -> None:
         with suppress(asyncio.CancelledError):
@@ -102,7 +102,7 @@ async def test_a_node_that_swallows_its_own_cancellation_ends_all_the_same(
         await asyncio.sleep(3_600)
 
     async with asyncio.timeout(10 * PATIENCE):
-        await until_told_to_stop(node())
+        await run_until_signal(node())
 
 
 async def test_a_node_s_own_error_is_nobody_s_to_hide() -> None:
@@ -110,11 +110,11 @@ async def test_a_node_s_own_error_is_nobody_s_to_hide() -> None:
         raise ValueError("mine")
 
     with pytest.raises(ValueError, match="mine"):
-        await until_told_to_stop(node())
+        await run_until_signal(node())
 
 
 async def test_a_node_that_can_finish_is_asked_to_and_ends_by_itself() -> None:
-    stop = Stop(grace_s=60)
+    stop = ShutdownRequest(grace_s=60)
     ended: list[str] = []
 
     async def node() -> None:
@@ -124,13 +124,13 @@ async def test_a_node_that_can_finish_is_asked_to_and_ends_by_itself() -> None:
         ended.append("by itself")
 
     async with asyncio.timeout(10 * PATIENCE):
-        await until_told_to_stop(node(), stop=stop)
+        await run_until_signal(node(), stop=stop)
     assert ended == ["by itself"]
 
 
 @pytest.mark.parametrize("told", [1, 2])
 async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_told_twice(told: int) -> None:
-    stop = Stop(grace_s=0.01 if told == 1 else 60)
+    stop = ShutdownRequest(grace_s=0.01 if told == 1 else 60)
     cancelled: list[bool] = []
 
     async def node() -> None:
@@ -144,7 +144,7 @@ async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_tol
             raise
 
     async with asyncio.timeout(10 * PATIENCE):
-        await until_told_to_stop(node(), stop=stop)
+        await run_until_signal(node(), stop=stop)
     assert cancelled == [True]
 
 

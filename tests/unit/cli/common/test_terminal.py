@@ -13,7 +13,7 @@ from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
 
-from hourglass.cli.common.screen import Screen, marked, out
+from hourglass.cli.common.screen import Screen, out, parse_markup
 
 ORDERS = ("\x1b]52;c;cHduZWQ=\x1b\\", "\x9b2J", "\x1b[2J", "\u202e", "\u2028")
 """To take this into the clipboard, to clear the screen, to write backwards, and to begin a line."""
@@ -43,9 +43,9 @@ def test_no_text_of_others_is_an_order_to_the_terminal() -> None:
 def test_text_like_markup_is_shown_as_it_is(capsys: pytest.CaptureFixture[str]) -> None:
     for text in ("quote[/b]", "[red]quote", ":smile:"):
         out.print(text)
-        out.print(marked(f"[green]✓[/green] {escape(text)}"))
+        out.print(parse_markup(f"[green]✓[/green] {escape(text)}"))
         assert capsys.readouterr().out == f"{text}\n✓ {text}\n"
-    out.print(marked("a mistake[/b]"))
+    out.print(parse_markup("a mistake[/b]"))
     assert capsys.readouterr().out == "a mistake[/b]\n"
 
 

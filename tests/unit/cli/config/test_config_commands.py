@@ -11,7 +11,7 @@ from jsonschema import Draft202012Validator
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.config.models import NodeType, SettingsKind, model_of
+from hourglass.cli.config.models import NodeType, SettingsKind, load_settings_model
 from hourglass.errors import ConfigError
 
 PROJECT = {
@@ -102,4 +102,6 @@ def test_the_schema_takes_what_the_node_takes_and_knows_each_setting_by_its_word
 
 
 def test_every_node_is_a_kind_of_settings_file() -> None:
-    assert {model_of(node) for node in NodeType} < {model_of(kind) for kind in SettingsKind}
+    assert {load_settings_model(node) for node in NodeType} < {
+        load_settings_model(kind) for kind in SettingsKind
+    }

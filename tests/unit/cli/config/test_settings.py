@@ -14,8 +14,8 @@ from pydantic import BaseModel
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.config.loading import check_settings, given_by_text, load_settings
-from hourglass.cli.config.model_fields import SettingPath, spelled
+from hourglass.cli.config.loading import check_settings, load_settings, parse_raw_settings
+from hourglass.cli.config.model_fields import SettingPath, format_setting_path
 from hourglass.cli.config.variables import with_override
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -230,22 +230,22 @@ def test_a_setting_that_there_is_not_is_found_wherever_it_stands(
     text = written(with_override(sample, (*block, "no_setting"), 1))
     line = 1 + next(number for number, words in enumerate(text.splitlines()) if "no_setting" in words)
     with pytest.raises(ConfigError, match=f"{FILE}, line {line}, column"):
-        check_settings(given_by_text(text, FILE), model)
+        check_settings(parse_raw_settings(text, FILE), model)
 
 
 @given(st.sampled_from(PLACES), st.sampled_from(["s3cr3t/", ["s3cr3t/"], {"s3cr3t/": 1}, {"x": ["s3cr3t/"]}]))
 def test_no_value_is_ever_told(one: tuple[type[BaseModel], Any, SettingPath], value: Any) -> None:
     model, sample, path = one
     try:
-        check_settings(given_by_text(written(with_override(sample, path, value)), FILE), model)
+        check_settings(parse_raw_settings(written(with_override(sample, path, value)), FILE), model)
     except ConfigError as error:
-        assert "s3cr3t" not in str(error), spelled(path)
+        assert "s3cr3t" not in str(error), format_setting_path(path)
 
 
 @pytest.mark.parametrize("opening", ["[", "{a: ", "- "])
 def test_a_text_of_nothing_but_blocks_in_blocks_is_refused_before_it_costs_anything(opening: str) -> None:
     with pytest.raises(ConfigError, match="blocks are nested"):
-        given_by_text(opening * 10_000, Path("agent.yaml"))
+        parse_raw_settings(opening * 10_000, Path("agent.yaml"))
 
 
 @pytest.mark.parametrize(("first", "next_"), [("{x: 1}", "{{<<: [{}]}}"), ("[1]", "[{}]")])
@@ -253,4 +253,4 @@ def test_a_few_lines_that_stand_for_billions_are_refused_at_once(first: str, nex
     lines = [f"a0: &a0 {first}"]
     lines += [f"a{n}: &a{n} {next_.format(', '.join([f'*a{n - 1}'] * 9))}" for n in range(1, 12)]
     with pytest.raises(ConfigError, match="expands to more than 100,000 values"):
-        given_by_text("\n".join(lines), Path("agent.yaml"))
+        parse_raw_settings("\n".join(lines), Path("agent.yaml"))

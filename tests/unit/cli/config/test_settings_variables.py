@@ -13,10 +13,15 @@ from structlog.testing import capture_logs
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.config.loading import check_settings, given_by_text, given_to_node, load_node_settings
-from hourglass.cli.config.model_fields import SettingPath, settings_of
-from hourglass.cli.config.models import NodeType, model_of
-from hourglass.cli.config.variables import NOTHING, variable_of, with_override
+from hourglass.cli.config.loading import (
+    check_settings,
+    load_node_settings,
+    parse_raw_settings,
+    read_raw_node_settings,
+)
+from hourglass.cli.config.model_fields import SettingPath, iter_setting_paths
+from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.config.variables import NULL_VALUE, variable_name, with_override
 from hourglass.errors import ConfigError
 
 FILE = Path("node.yaml")
@@ -39,12 +44,12 @@ def file_with(tmp_path: Path, settings: Any) -> Path:
 
 def aggregator(tmp_path: Path, **environment: str) -> AggregatorConfig:
     file = file_with(tmp_path, AGGREGATOR)
-    return check_settings(given_to_node(file, AggregatorConfig, environment), AggregatorConfig)
+    return check_settings(read_raw_node_settings(file, AggregatorConfig, environment), AggregatorConfig)
 
 
 def refusal(file: Path | None, model: type[BaseModel], **environment: str) -> str:
     with pytest.raises(ConfigError) as refused:
-        check_settings(given_to_node(file, model, environment), model)
+        check_settings(read_raw_node_settings(file, model, environment), model)
     return refused.value.detail
 
 
@@ -90,12 +95,12 @@ def test_a_variable_does_what_the_same_value_in_the_file_would(
     leaf: tuple[type[BaseModel], Any, SettingPath, bool], text: str, other: Any
 ) -> None:
     model, sample, path, is_text = leaf
-    assume(text != NOTHING)
+    assume(text != NULL_VALUE)
     in_file = yaml.safe_dump(with_override(sample, path, text if is_text else other))
-    environment = {variable_of(model, path): text if is_text else yaml.safe_dump(other)}
-    file = given_by_text(yaml.safe_dump(sample), FILE)
-    assert outcome(lambda: file.overridden(environment, model), model) == outcome(
-        lambda: given_by_text(in_file, FILE), model
+    environment = {variable_name(model, path): text if is_text else yaml.safe_dump(other)}
+    file = parse_raw_settings(yaml.safe_dump(sample), FILE)
+    assert outcome(lambda: file.with_overrides(environment, model), model) == outcome(
+        lambda: parse_raw_settings(in_file, FILE), model
     )
 
 
@@ -103,10 +108,10 @@ def test_a_variable_does_what_the_same_value_in_the_file_would(
     ("model", "sample"), [(AgentConfig, AGENT), (AggregatorConfig, AGGREGATOR), (SignerConfig, SIGNER)]
 )
 def test_a_node_needs_no_file(model: type[BaseModel], sample: Any) -> None:
-    environment = {variable_of(model, path): str(value) for path, value in leaves(sample)}
+    environment = {variable_name(model, path): str(value) for path, value in leaves(sample)}
     # In whatever order the environment has them.
     for variables in (environment, dict(reversed(environment.items()))):
-        given = given_to_node(None, model, variables)
+        given = read_raw_node_settings(None, model, variables)
         assert check_settings(given, model) == model.model_validate(sample)
 
 
@@ -142,7 +147,7 @@ def test_names_in_what_handlers_see_are_taken_as_they_stand(tmp_path: Path) -> N
         "HOURGLASS_ENVIRONMENT__LIMIT": "5",
         "HOURGLASS_ENVIRONMENT__GATE": "",
     }
-    given = given_to_node(file_with(tmp_path, AGENT), AgentConfig, environment)
+    given = read_raw_node_settings(file_with(tmp_path, AGENT), AgentConfig, environment)
     seen = check_settings(given, AgentConfig).environment
     assert seen.pop("PRICE_FEED_URL") == "https://prices.example.org", "what the file has stays"
     assert seen == {"Feed__Url": "https://a", "LIMIT": "5", "GATE": ""}
@@ -192,7 +197,9 @@ def test_a_rule_about_several_settings_names_the_variables_that_have_a_part_in_i
     rule = "`tasks` requires `chain.task_mailbox`: set it to the TaskMailbox address."
     said = refusal(file, AggregatorConfig, **changed)
     assert said == f"{file} with HOURGLASS_CHAIN__TASK_MAILBOX, HOURGLASS_API__PORT: {rule}"
-    alone = {variable_of(AggregatorConfig, (name,)): yaml.safe_dump(AGGREGATOR[name]) for name in AGGREGATOR}
+    alone = {
+        variable_name(AggregatorConfig, (name,)): yaml.safe_dump(AGGREGATOR[name]) for name in AGGREGATOR
+    }
     assert refusal(None, AggregatorConfig, **alone, **changed) == f"the environment: {rule}"
 
 
@@ -221,14 +228,14 @@ def test_variables_of_others_are_left_alone_and_a_likely_mistake_is_mentioned(
 @pytest.mark.parametrize("variable", ["HOURGLASS_KEY_PASSWORD", "HOURGLASS_KEY__PASSWORD"])
 def test_the_variable_that_has_a_password_is_no_setting(tmp_path: Path, variable: str) -> None:
     environment = {"HOURGLASS_KEY": f"{{file: a, password_env: {variable}}}", variable: "s3cr3t"}
-    given = given_to_node(file_with(tmp_path, AGGREGATOR), AggregatorConfig, environment)
-    assert given.unfit == ()
+    given = read_raw_node_settings(file_with(tmp_path, AGGREGATOR), AggregatorConfig, environment)
+    assert given.ignored_variables == ()
     assert check_settings(given, AggregatorConfig).key.password_env == variable
 
 
 @pytest.mark.parametrize("node", NodeType)
 def test_no_setting_takes_the_name_of_a_variable_with_another_meaning(node: NodeType) -> None:
-    model = model_of(node)
-    variables = {variable_of(model, path) for path in settings_of(model)}
+    model = load_settings_model(node)
+    variables = {variable_name(model, path) for path in iter_setting_paths(model)}
     assert len(variables) > 20
     assert variables.isdisjoint(OF_OTHERS)

@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 from eth_abi.abi import encode
 
-from hourglass.cli.devkit.call import VERBS, CommandCall, TaskCall, read_call
+from hourglass.cli.devkit.call import VERBS, CommandCall, TaskCall, parse_call
 from hourglass.errors import ConfigError
 
 EXECUTION = "0x" + "0e" * 32
 
 
 def asked(**pairs: str) -> Any:
-    return read_call(json.dumps(pairs))
+    return parse_call(json.dumps(pairs))
 
 
 @pytest.mark.parametrize(
@@ -89,4 +89,4 @@ def test_what_is_missing_or_misspelt_is_named(pairs: dict[str, str], said: str) 
 @pytest.mark.parametrize("text", ["", "17", "[]", '{"workflow": 1}', "workflow=status"])
 def test_what_is_no_object_of_texts_is_refused(text: str) -> None:
     with pytest.raises(ConfigError, match="key=value"):
-        read_call(text)
+        parse_call(text)

@@ -17,7 +17,7 @@ from hourglass.cli.devkit.context import (
     operator_sets,
     read_context,
 )
-from hourglass.cli.devkit.wallet import secret_of
+from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import Address
 
@@ -104,7 +104,7 @@ def test_keys_are_in_no_text_that_anybody_sees() -> None:
     for key in KEYS:
         assert key[2:] not in repr(read()) + str(refused.value)
     with pytest.raises(ConfigError) as unusable:
-        secret_of(read(app_private_key="0xsecret").app_private_key, "app_private_key")
+        parse_private_key(read(app_private_key="0xsecret").app_private_key, "app_private_key")
     assert "app_private_key" in unusable.value.detail
     assert "0xsecret" not in str(unusable.value)
 

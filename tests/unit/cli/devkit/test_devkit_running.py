@@ -14,7 +14,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.config.loading import load_settings
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_devkit_settings, read_context
 from hourglass.cli.devkit.network import write_network
-from hourglass.cli.devkit.running import agents, aggregators
+from hourglass.cli.devkit.running import prepare_agents, prepare_aggregators
 from hourglass.errors import ConfigError
 from hourglass.testing.node_processes import NodeProcess
 
@@ -46,7 +46,7 @@ def changed(project: ProjectSettings, **workflow: Any) -> ProjectSettings:
 
 
 def test_each_executor_has_an_agent_with_its_own_keys(project: ProjectSettings, tmp_path: Path) -> None:
-    nodes = agents(read(), project, tmp_path, BUS)
+    nodes = prepare_agents(read(), project, tmp_path, BUS)
     assert [node.name for node in nodes] == ["executor-1", "executor-2", "executor-3"]
     for number, node in enumerate(nodes):
         config = load_settings(settings_of(node), AgentConfig)
@@ -66,28 +66,28 @@ def test_each_executor_has_an_agent_with_its_own_keys(project: ProjectSettings, 
 def test_where_the_verifier_is_eigenlayers_tables_are_rebuilt_from_the_contexts_contracts(
     project: ProjectSettings, tmp_path: Path
 ) -> None:
-    (node,) = aggregators(read(), project, tmp_path, BUS)
+    (node,) = prepare_aggregators(read(), project, tmp_path, BUS)
     core = load_settings(settings_of(node), AggregatorConfig).chain.eigenlayer
     assert core is not None
     assert (core.key_registrar or "").lower() == REGISTRAR
     assert (core.cross_chain_registry or "").lower() == REGISTRY
-    local = aggregators(read(), changed(project, verifier="local"), tmp_path, BUS)
+    local = prepare_aggregators(read(), changed(project, verifier="local"), tmp_path, BUS)
     assert load_settings(settings_of(local[0]), AggregatorConfig).chain.eigenlayer is None
     with pytest.raises(ConfigError, match=r"eigenlayer\.l1\.key_registrar"):
-        aggregators(read(eigenlayer={"l1": {}, "l2": {}}), project, tmp_path, BUS)
+        prepare_aggregators(read(eigenlayer={"l1": {}, "l2": {}}), project, tmp_path, BUS)
 
 
 def test_the_aggregator_serves_the_avss_tasks_if_there_is_a_mailbox(
     project: ProjectSettings, tmp_path: Path
 ) -> None:
-    (node,) = aggregators(read(), project, tmp_path, BUS)
+    (node,) = prepare_aggregators(read(), project, tmp_path, BUS)
     config = load_settings(settings_of(node), AggregatorConfig)
     assert config.tasks is not None
     assert config.tasks.avss == (AVS,)
     assert config.api is not None
     assert config.api.port == project.workflow.api_port
     assert str(load_account(config.key).address) == OPERATORS[4]
-    (without,) = aggregators(read(deployed_l2_contracts=DEPLOYED[:1]), project, tmp_path, BUS)
+    (without,) = prepare_aggregators(read(deployed_l2_contracts=DEPLOYED[:1]), project, tmp_path, BUS)
     assert load_settings(settings_of(without), AggregatorConfig).tasks is None
 
 
@@ -96,7 +96,7 @@ def test_a_set_on_ecdsa_has_that_keystore_and_a_performer_is_handed_on(
 ) -> None:
     sets = tuple(one.model_copy(update={"curve_type": "ECDSA"}) for one in project.operatorSets)
     other = changed(project, performer={"address": "127.0.0.1:8080"}, modules=())
-    node = agents(read(), other.model_copy(update={"operatorSets": sets}), tmp_path, BUS)[0]
+    node = prepare_agents(read(), other.model_copy(update={"operatorSets": sets}), tmp_path, BUS)[0]
     config = load_settings(settings_of(node), AgentConfig)
     (one,) = config.operator_sets
     assert one.bls_key is None
@@ -119,6 +119,6 @@ def test_other_commands_find_the_network_and_act_as_the_application(project: Pro
 def test_an_operator_without_keystores_for_the_set_is_named(project: ProjectSettings, tmp_path: Path) -> None:
     operators = [one | {"keystores": []} for one in context()["operators"]]
     with pytest.raises(ConfigError) as refused:
-        agents(read(operators=operators), project, tmp_path, BUS)
+        prepare_agents(read(operators=operators), project, tmp_path, BUS)
     assert OPERATORS[0] in refused.value.detail
     assert "operator set 1" in refused.value.detail

@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 from web_server import listening
 
 from agent.config import AgentConfig, SignerConfig
-from agent.journal.reader import JournalSeen
+from agent.journal.reader import JournalState
 from agent.journal.sqlite import Journal
 from aggregator.config import AggregatorConfig
 from hourglass.certificate.operator_set_checks import OperatorSetState
@@ -27,16 +27,16 @@ from hourglass.cli.app import app
 from hourglass.cli.doctor import account, clock, operator_sets
 from hourglass.cli.doctor import app as doctor_app
 from hourglass.cli.doctor.checks import CHECKS
-from hourglass.cli.doctor.journal import MEBIBYTE, journal_is_usable, journal_result, room
-from hourglass.cli.doctor.keys import DAY_S, lasting
-from hourglass.cli.doctor.operator_sets import freshness
-from hourglass.cli.doctor.resources import Keys, NodeResources, OpenedResource
+from hourglass.cli.doctor.journal import MEBIBYTE, check_disk_space, check_journal, evaluate_journal
+from hourglass.cli.doctor.keys import DAY_S, evaluate_expiry
+from hourglass.cli.doctor.operator_sets import check_table_freshness
+from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade
-from hourglass.cli.doctor.running_node import running_node_is_ready
+from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.errors import HourglassError
-from hourglass.monitoring.readiness import Readiness, ReadinessCheck, report
+from hourglass.monitoring.readiness import Readiness, ReadinessCheck, readiness_report
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import HOME
+from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ReferenceTimestamp, StakeWeight
 
 PASSES, WARNS, FAILS, STOPS, UNKNOWN = CheckStatus
@@ -64,7 +64,7 @@ def test_the_worst_finding_decides_and_warnings_are_counted(
     verdicts: list[CheckStatus], expected: Grade, fit: bool
 ) -> None:
     given = grade([CheckResult(one, "") for one in verdicts])
-    assert (given, given.is_fit) == (expected, fit)
+    assert (given, given.is_ready) == (expected, fit)
 
 
 def test_a_reason_brings_its_remedy_and_a_better_one_goes_first() -> None:
@@ -78,7 +78,7 @@ def test_a_remedy_is_told_whole_on_a_narrow_terminal(monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("COLUMNS", "60")
     monkeypatch.setattr(doctor_app, "out", Console(force_terminal=True, color_system=None))
     monkeypatch.setattr(
-        doctor_app, "foreign_packages", lambda: [CheckResult(WARNS, "It is open.", None, remedy)]
+        doctor_app, "check_shadowed_packages", lambda: [CheckResult(WARNS, "It is open.", None, remedy)]
     )
     told = CliRunner().invoke(app, ["doctor"]).stdout
     assert remedy.replace(" ", "") in "".join(told.split())
@@ -86,7 +86,7 @@ def test_a_remedy_is_told_whole_on_a_narrow_terminal(monkeypatch: pytest.MonkeyP
 
 def test_every_row_has_a_name_of_its_own_and_says_what_it_looks_at() -> None:
     assert len({one.name for one in CHECKS}) == len(CHECKS)
-    assert [one.name for one in CHECKS if not one.look.__doc__] == []
+    assert [one.name for one in CHECKS if not one.run.__doc__] == []
 
 
 @pytest.mark.parametrize("sample", [AGENT, SIGNER])
@@ -98,7 +98,7 @@ async def test_a_folder_for_key_locks_that_is_not_there_is_told(
     async def look(**settings: Path) -> list[CheckStatus]:
         model = AgentConfig if sample is AGENT else SignerConfig
         node = model.model_validate(sample | settings)
-        return [one.verdict async for one in check.look(cast(NodeResources, SimpleNamespace(settings=node)))]
+        return [one.verdict async for one in check.run(cast(NodeResources, SimpleNamespace(settings=node)))]
 
     assert await look() == []
     assert await look(key_locks=tmp_path) == [PASSES]
@@ -115,7 +115,7 @@ async def test_a_token_that_would_keep_a_node_from_starting_is_told(tmp_path: Pa
     }
     node = AggregatorConfig.model_validate(AGGREGATOR | settings)
     (check,) = (one for one in CHECKS if one.name == "tokens")
-    found = [one async for one in check.look(cast(NodeResources, SimpleNamespace(on_network=node)))]
+    found = [one async for one in check.run(cast(NodeResources, SimpleNamespace(network_settings=node)))]
     named = {"console.token_file", "alerts.token_file", "tracing.headers_file"}
     assert {one.about for one in found} == named
     assert {(one.verdict, one.reason) for one in found} == {(STOPS, Reason.KEY_UNUSABLE)}
@@ -138,7 +138,7 @@ async def test_a_token_that_would_keep_a_node_from_starting_is_told(tmp_path: Pa
 def test_a_clock_is_compared_with_the_chain_s_and_the_server_s(
     block_s: float, server_s: float | None, verdict: CheckStatus, words: str
 ) -> None:
-    found = clock.clock_result(NOW, NOW + block_s, None if server_s is None else NOW + server_s)
+    found = clock.evaluate_clock(NOW, NOW + block_s, None if server_s is None else NOW + server_s)
     assert found.verdict is verdict
     assert words in found.seen
     assert bool(found.remedy) == (verdict is WARNS)
@@ -146,7 +146,11 @@ def test_a_clock_is_compared_with_the_chain_s_and_the_server_s(
 
 def test_a_certificate_is_to_be_renewed_before_it_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("time.time", lambda: NOW)
-    assert [lasting(NOW + days * DAY_S, "it").verdict for days in (90, 13, -1)] == [PASSES, WARNS, STOPS]
+    assert [evaluate_expiry(NOW + days * DAY_S, "it").verdict for days in (90, 13, -1)] == [
+        PASSES,
+        WARNS,
+        STOPS,
+    ]
 
 
 @pytest.mark.parametrize(
@@ -163,9 +167,9 @@ def test_a_certificate_is_to_be_renewed_before_it_ends(monkeypatch: pytest.Monke
 def test_a_table_that_goes_stale_is_told_in_time(
     staleness_s: int, age_s: int, verdict: CheckStatus | None
 ) -> None:
-    state = OperatorSetState(HOME, ReferenceTimestamp(int(NOW)), staleness_s, (), None)
+    state = OperatorSetState(MAIN_SET_ID, ReferenceTimestamp(int(NOW)), staleness_s, (), None)
     head = Block(BlockNumber(1), b"", b"", ChainTime(int(NOW) + age_s))
-    found = freshness(state, head)
+    found = check_table_freshness(state, head)
     assert (None if found is None else (found.verdict, found.reason)) == (
         None if verdict is None else (verdict, Reason.TABLE_STALE)
     )
@@ -182,8 +186,8 @@ def test_a_table_that_goes_stale_is_told_in_time(
 )
 def test_an_operator_hears_of_the_end_of_its_keys(left_s: int | None, words: str | None) -> None:
     end = None if left_s is None else ChainTime(int(NOW) + left_s)
-    state = OperatorSetState(HOME, ReferenceTimestamp(int(NOW)), 0, (), None, end)
-    found = operator_sets.keys_end(state, Block(BlockNumber(1), b"", b"", ChainTime(int(NOW))))
+    state = OperatorSetState(MAIN_SET_ID, ReferenceTimestamp(int(NOW)), 0, (), None, end)
+    found = operator_sets.check_bn254_cutoff(state, Block(BlockNumber(1), b"", b"", ChainTime(int(NOW))))
     assert (found is None) == (words is None)
     assert found is None or (found.verdict is WARNS and str(words) in found.seen)
 
@@ -205,15 +209,15 @@ def test_an_account_has_to_pay_for_results_at_today_s_fee(
     settings = ChainConfig(
         rpc_url="http://localhost", chain_id=1, state_machine="0x" + "5a" * 20, budget_ether_per_day=budget
     )
-    found = account.account_result(balance, FeeQuote(base_gwei * GWEI, GWEI), 300_000, settings)
+    found = account.evaluate_balance(balance, FeeQuote(base_gwei * GWEI, GWEI), 300_000, settings)
     assert (found.verdict is PASSES, found.reason) == (reason is None, reason)
 
 
 def test_a_limit_for_strangers_that_suffices_for_no_result_is_told() -> None:
     quote = FeeQuote(9 * GWEI, GWEI)
-    assert account.strangers_result(quote, 300_000, 0.006) is None
-    assert account.strangers_result(quote, 300_000, None) is None
-    found = account.strangers_result(quote, 300_000, 0.0059)
+    assert account.check_third_party_budget(quote, 300_000, 0.006) is None
+    assert account.check_third_party_budget(quote, 300_000, None) is None
+    found = account.check_third_party_budget(quote, 300_000, 0.0059)
     assert found is not None
     assert (found.verdict, found.reason) == (CheckStatus.WARNS, Reason.STRANGERS_CAPPED)
 
@@ -241,10 +245,10 @@ async def test_an_operator_without_stake_in_its_set_is_not_well_nor_is_a_set_wit
         return Block(BlockNumber(1), b"", b"", ChainTime(int(NOW)))
 
     monkeypatch.setattr(operator_sets, "operator_set_state", state)
-    keys = OpenedResource("its keys", Keys(table.operators[0].address))
+    keys = OpenedResource("its keys", NodeKeys(table.operators[0].address))
     chain = OpenedResource("the chain", SimpleNamespace(head=head))
     examined = cast(NodeResources, SimpleNamespace(operator_sets=(samples.SET,), keys=keys, chain=chain))
-    (found,) = [one async for one in operator_sets.operator_sets_are_fit(examined)]
+    (found,) = [one async for one in operator_sets.check_operator_sets(examined)]
     assert found.verdict is verdict
     assert words in found.seen
 
@@ -253,7 +257,7 @@ async def journal_of(folder: Path) -> dict[str, CheckResult]:
     nobody = OpenedResource("its keys", HourglassError(Reason.KEY_UNUSABLE))
     settings = SimpleNamespace(journal=folder / "journal", journal_trusted_s=60, key_locks=folder)
     examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=nobody))
-    return {one.about: one async for one in journal_is_usable(examined)}
+    return {one.about: one async for one in check_journal(examined)}
 
 
 def used(folder: Path, hours_ago: int = 0) -> Path:
@@ -291,8 +295,8 @@ async def test_a_journal_without_its_mark_or_a_mark_without_its_journal_is_not_w
 
 
 def test_a_node_that_was_long_down_is_well() -> None:
-    seen = JournalSeen(commits=9, alive=ChainTime(int(NOW) - HOUR_S))
-    assert journal_result(seen, 60, NOW, NOW - HOUR_S + 1).verdict is PASSES
+    seen = JournalState(commits=9, alive=ChainTime(int(NOW) - HOUR_S))
+    assert evaluate_journal(seen, 60, NOW, NOW - HOUR_S + 1).verdict is PASSES
 
 
 @pytest.mark.parametrize(
@@ -301,7 +305,7 @@ def test_a_node_that_was_long_down_is_well() -> None:
 )
 def test_a_full_disk_stops_a_node(free_mib: int, free_files: int, verdict: CheckStatus) -> None:
     disk = SimpleNamespace(f_bavail=free_mib, f_frsize=MEBIBYTE, f_files=9, f_favail=free_files)
-    assert room(cast(os.statvfs_result, disk)).verdict is verdict
+    assert check_disk_space(cast(os.statvfs_result, disk)).verdict is verdict
 
 
 @pytest.mark.parametrize("reason", [None, Reason.BUS_KEY_SHARED])
@@ -316,7 +320,7 @@ async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | N
         return web.json_response({"agent": str(me)})
 
     async def ready(_: web.Request) -> web.Response:
-        told = report(
+        told = readiness_report(
             await Readiness(lambda: None, (ReadinessCheck("bus key", alone, Reason.BUSY),)).failures()
         )
         return web.json_response(told, status=200 if told["ready"] else 503)
@@ -324,7 +328,7 @@ async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | N
     async with listening(web.get("/status", status), web.get("/readyz", ready)) as url:
         api = {"host": "127.0.0.1", "port": int(url.rpartition(":")[2])}
         settings = AgentConfig.model_validate(AGENT | {"api": api})
-        keys = OpenedResource("its keys", Keys(me))
+        keys = OpenedResource("its keys", NodeKeys(me))
         examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=keys))
-        (found,) = [one async for one in running_node_is_ready(examined)]
+        (found,) = [one async for one in check_running_node(examined)]
     assert (found.verdict, found.reason) == ((PASSES, None) if reason is None else (FAILS, reason))

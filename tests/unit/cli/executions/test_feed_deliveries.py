@@ -24,9 +24,11 @@ def test_the_aggregator_that_knows_most_is_told(monkeypatch, states, words, caus
     def ask_feeds(state, *_):
         return [{"phase": 0, "chain_id": 8453, "feed": FEED, "state": state, "error": ERRORS.get(state, "")}]
 
-    monkeypatch.setattr(delivery_states, "ask_feeds", ask_feeds)
-    monkeypatch.setattr(delivery_states, "token_of", lambda _: "")
+    monkeypatch.setattr(delivery_states, "fetch_feeds", ask_feeds)
+    monkeypatch.setattr(delivery_states, "read_access_token", lambda _: "")
     for order in (states, states[::-1]):
-        ((phase, told),) = delivery_states._feed_deliveries(SimpleNamespace(aggregators=order), bytes(32))
+        ((phase, told),) = delivery_states._fetch_feed_deliveries(
+            SimpleNamespace(aggregators=order), bytes(32)
+        )
         assert told.sentence(phase).startswith(f"The value of phase 0 is {words} {FEED} on chain 8453")
         assert (told.cause if told.has_failed else None) is cause

@@ -6,10 +6,10 @@ from typing import Any, cast
 import pytest
 from stream_feeds import FeedChain
 
-from hourglass.cli.executions.feed_updates import FeedUpdates
+from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import Answer, UpdateRule
+from hourglass.workflow.feed_updates import TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
 
 RULE = UpdateRule(BasisPoints(50), 3_600)
@@ -28,14 +28,14 @@ FEED = Address(b"\x01" * 20)
     ],
 )
 def test_a_price_is_brought_if_it_has_moved_or_the_feed_s_is_old(price: int, time: int, is_due: bool) -> None:
-    assert RULE.is_due(Answer(price, time), Answer(100_000, 1_000)) is is_due
+    assert RULE.is_due(TimedPrice(price, time), TimedPrice(100_000, 1_000)) is is_due
 
 
 def test_the_first_price_is_always_due_and_an_equal_one_never_has_moved() -> None:
-    assert RULE.is_due(Answer(0, 1), Answer(0, 0))
+    assert RULE.is_due(TimedPrice(0, 1), TimedPrice(0, 0))
     every_move = UpdateRule(BasisPoints(0), 3_600)
-    assert not every_move.is_due(Answer(7, 2), Answer(7, 1))
-    assert every_move.is_due(Answer(8, 2), Answer(7, 1))
+    assert not every_move.is_due(TimedPrice(7, 2), TimedPrice(7, 1))
+    assert every_move.is_due(TimedPrice(8, 2), TimedPrice(7, 1))
 
 
 def proof(price: int, time: int) -> Any:
@@ -46,20 +46,20 @@ def proof(price: int, time: int) -> Any:
 
 async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.CaptureFixture[str]) -> None:
     chain = FeedChain()
-    updates = FeedUpdates(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
-    chain.latest = Answer(-100_000, 999)
-    assert not await updates.bring(proof(-100_001, 1_000))
+    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    chain.latest = TimedPrice(-100_000, 999)
+    assert not await updates.update_if_due(proof(-100_001, 1_000))
     chain.failure = ChainError(Reason.INSUFFICIENT_FUNDS, "It has no ether.")
     for time in (1_001, 1_002):
-        assert not await updates.bring(proof(-200_000, time))
+        assert not await updates.update_if_due(proof(-200_000, time))
     assert capsys.readouterr().err.count("no ether") == 1
     chain.failure = None
-    assert await updates.bring(proof(-200_000, 1_003))
-    assert not await updates.bring(proof(-200_000, 1_004))
-    assert len(chain.sent) == 1
+    assert await updates.update_if_due(proof(-200_000, 1_003))
+    assert not await updates.update_if_due(proof(-200_000, 1_004))
+    assert len(chain.traffic) == 1
 
 
 async def test_an_address_without_a_feed_is_named_with_its_chain() -> None:
     payer = cast("Any", SimpleNamespace(chain=FeedChain(chain_id=7, has_feed=False)))
     with pytest.raises(ConfigError, match="Chain 7 has no StreamFeed at 0x0101"):
-        await FeedUpdates(payer, FEED, RULE).check()
+        await FeedUpdater(payer, FEED, RULE).check()

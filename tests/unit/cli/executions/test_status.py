@@ -4,7 +4,12 @@ import asyncio
 
 import pytest
 
-from hourglass.cli.executions.status import LONGEST_PAUSE_S, PATIENCE_S, WATCH_S, repeated
+from hourglass.cli.executions.status import (
+    MAX_BACKOFF_S,
+    WATCH_ERROR_TIMEOUT_S,
+    WATCH_INTERVAL_S,
+    poll_with_backoff,
+)
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
@@ -32,9 +37,15 @@ async def test_while_an_endpoint_is_away_the_latest_stays_and_it_is_asked_ever_l
             raise ChainError(Reason.CHAIN_UNREACHABLE)
         return answer
 
-    watching = repeated(look, "old")
+    watching = poll_with_backoff(look, "old")
     assert [await anext(watching) for _ in range(3)] == ["old", "new", "newer"]
-    assert paused == [WATCH_S, 2 * WATCH_S, 4 * WATCH_S, WATCH_S, 2 * WATCH_S]
+    assert paused == [
+        WATCH_INTERVAL_S,
+        2 * WATCH_INTERVAL_S,
+        4 * WATCH_INTERVAL_S,
+        WATCH_INTERVAL_S,
+        2 * WATCH_INTERVAL_S,
+    ]
 
 
 async def test_an_endpoint_that_stays_away_is_told_in_the_end(paused: list[float]) -> None:
@@ -42,6 +53,6 @@ async def test_an_endpoint_that_stays_away_is_told_in_the_end(paused: list[float
         raise ChainError(Reason.CHAIN_UNREACHABLE)
 
     with pytest.raises(ChainError):
-        async for _ in repeated(look, "old"):
+        async for _ in poll_with_backoff(look, "old"):
             pass
-    assert PATIENCE_S <= sum(paused) < PATIENCE_S + LONGEST_PAUSE_S
+    assert WATCH_ERROR_TIMEOUT_S <= sum(paused) < WATCH_ERROR_TIMEOUT_S + MAX_BACKOFF_S

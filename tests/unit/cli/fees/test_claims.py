@@ -5,7 +5,7 @@ from typing import Any, cast
 import pytest
 import samples
 
-from hourglass.cli.fees.claims import Claim, Claims
+from hourglass.cli.fees.claims import ClaimResult, FeeClaimer
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import PhaseIndex
@@ -22,9 +22,9 @@ class Vault:
             raise ChainError(self.reason, "Its root is disabled.")
 
 
-def claims(reason: Reason) -> Claims:
+def claims(reason: Reason) -> FeeClaimer:
     nobody = cast(Any, None)
-    return Claims(nobody, cast(Any, Vault(reason)), samples.SLOT.execution_id, samples.OPERATORS[0])
+    return FeeClaimer(nobody, cast(Any, Vault(reason)), samples.SLOT.execution_id, samples.OPERATORS[0])
 
 
 async def test_a_phase_whose_table_is_gone_says_so_and_the_next_one_is_looked_at() -> None:
@@ -32,7 +32,9 @@ async def test_a_phase_whose_table_is_gone_says_so_and_the_next_one_is_looked_at
     first, second = await about.claim(PhaseIndex(0)), await about.claim(PhaseIndex(1))
     assert (first.claimed, first.outcome.startswith("not claimed: ")) == (False, True)
     assert "Its root is disabled." in first.outcome
-    assert second == Claim(False, "", "not settled: the phase has not completed, or nothing was paid for it")
+    assert second == ClaimResult(
+        False, "", "not settled: the phase has not completed, or nothing was paid for it"
+    )
 
 
 async def test_a_chain_that_does_not_answer_ends_it_at_once() -> None:

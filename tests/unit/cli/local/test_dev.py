@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.local.dev import _moments, network_plan, require_known_sets, stakes_in
+from hourglass.cli.local.dev import _describe_timing, network_plan, parse_stakes, require_known_sets
 from hourglass.errors import ConfigError
 
 WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
@@ -51,11 +51,11 @@ def test_nodes_code_is_being_read_before_the_command_loads_much_itself(command: 
     ],
 )
 def test_when_a_schedule_starts_is_part_of_a_sentence(every: str, read: str) -> None:
-    assert _moments(every) == read
+    assert _describe_timing(every) == read
 
 
 def test_an_operator_set_may_have_members_of_its_own() -> None:
-    stakes = stakes_in(["1=0,100"], operators=2)
+    stakes = parse_stakes(["1=0,100"], operators=2)
     first, second = network_plan("http://feed", (WORKFLOW,), 2, {}, stakes).operators
     assert (first.stakes([1]), second.stakes([1])) == ({}, {1: 100})
 
@@ -63,4 +63,4 @@ def test_an_operator_set_may_have_members_of_its_own() -> None:
 @pytest.mark.parametrize("wrong", ["2", "2=", "two=1,2", "2=1,-2", "2=1", "2=1,2,3", "2=0,0", "2=1.5,2"])
 def test_stakes_that_fit_no_operators_are_refused(wrong: str) -> None:
     with pytest.raises(ConfigError, match=re.escape(f"--stake {wrong}")):
-        stakes_in([wrong], operators=2)
+        parse_stakes([wrong], operators=2)

@@ -10,7 +10,7 @@ import pytest
 
 from agent.performers.code_files import NOT_RELOADED, RELOADED
 from hourglass.cli.local import code_changes as dev_edits
-from hourglass.cli.local.code_changes import CodeChanges
+from hourglass.cli.local.code_changes import ReloadWatcher
 
 FILE = "/somewhere/workflow.py"
 
@@ -36,9 +36,9 @@ class Operators:
 async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(dev_edits, "LOOK_S", 0.01)
+    monkeypatch.setattr(dev_edits, "POLL_INTERVAL_S", 0.01)
     operators = Operators(tmp_path)
-    telling = asyncio.create_task(CodeChanges(cast("Any", operators), (), {}, "1").tell())
+    telling = asyncio.create_task(ReloadWatcher(cast("Any", operators), (), {}, "1").watch())
 
     async def told() -> str:
         await asyncio.sleep(0.1)

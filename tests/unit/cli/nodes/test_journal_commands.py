@@ -49,7 +49,7 @@ def test_a_journal_is_exported_without_ever_being_in_memory_as_a_whole(tmp_path:
     path, file = tmp_path / "journal", tmp_path / "moved.json"
     signed(path, b"result")
     with Journal.open(path) as journal:
-        (entry,) = journal.everything()[0]
+        (entry,) = journal.iter_contents()[0]
         large = replace(entry.attestation, result=bytes(MAX_RESULT_BYTES))
         slots = (large.slot._replace(round=Round(number)) for number in range(2, 1_000))
         journal.record_all(

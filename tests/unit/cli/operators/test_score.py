@@ -11,12 +11,12 @@ from samples import MACHINE, OPERATORS
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.common.arguments import operator_of, since_of
-from hourglass.cli.operators.score_rows import as_attempt, as_row, for_people
+from hourglass.cli.common.arguments import parse_since, resolve_operator
+from hourglass.cli.operators.score_rows import format_missed_attempt, format_score_table, score_to_json
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.records.scores import scores_of
-from hourglass.records.standings import Standing
+from hourglass.records.scores import compute_scores
+from hourglass.records.standings import ParticipationOutcome
 from hourglass.workflow.identifiers import ChainTime
 
 NOW = ChainTime(1_700_000_000)
@@ -34,25 +34,27 @@ NAMES = {str(OPERATORS[0]): "first", str(OPERATORS[3]): "fourth"}
     ],
 )
 def test_a_time_is_a_span_or_a_day(text: str, expected: int) -> None:
-    assert since_of(text, NOW) == expected
+    assert parse_since(text, NOW) == expected
 
 
 @pytest.mark.parametrize("text", ["", "7", "d", "-7d", "yesterday", "1.5s"])
 def test_what_is_no_time_is_refused(text: str) -> None:
     with pytest.raises(ConfigError) as caught:
-        since_of(text, NOW)
+        parse_since(text, NOW)
     assert caught.value.reason is Reason.INVALID_CONFIG
 
 
 def test_an_operator_is_named_as_the_network_s_file_has_it_or_by_address() -> None:
-    assert operator_of("first", NAMES) == operator_of(str(OPERATORS[0]), {}) == OPERATORS[0]
+    assert resolve_operator("first", NAMES) == resolve_operator(str(OPERATORS[0]), {}) == OPERATORS[0]
 
 
 def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
     said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
     parts = judged(attempt((0, 1)), said).participations
-    scores = {one.operator: one for one in scores_of(parts)}
-    first, second, fourth = (for_people([scores[OPERATORS[number]]], NAMES)[0] for number in (0, 1, 3))
+    scores = {one.operator: one for one in compute_scores(parts)}
+    first, second, fourth = (
+        format_score_table([scores[OPERATORS[number]]], NAMES)[0] for number in (0, 1, 3)
+    )
     assert (first["operator"], first["share"], first["p50, p95, p99"]) == (
         "first",
         "100.00 %",
@@ -66,7 +68,7 @@ def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
     )
     assert "silent" not in first
     assert "ticks" not in first
-    row = as_row(scores[OPERATORS[3]], NAMES)
+    row = score_to_json(scores[OPERATORS[3]], NAMES)
     assert json.loads(json.dumps(row)) == row
     assert (row["name"], row["refused"], row["silent"], row["refusals"]) == (
         "fourth",
@@ -74,7 +76,7 @@ def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
         0,
         {"handler_failed": 1},
     )
-    assert as_attempt(parts[3], NAMES)["reason"] == "handler_failed"
+    assert format_missed_attempt(parts[3], NAMES)["reason"] == "handler_failed"
 
 
 def test_one_by_one_only_what_lowers_a_score_is_listed(
@@ -83,10 +85,10 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
     said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
     ended = [judged(attempt(signers), said) for signers in ((0, 1, 2), None)]
     unjudged = {one.standing for one in ended[1].participations if not one.standing.counts}
-    assert unjudged == {Standing.UNDECIDED}
-    monkeypatch.setattr("hourglass.cli.operators.score._judged", AsyncMock(return_value=ended))
+    assert unjudged == {ParticipationOutcome.UNDECIDED}
+    monkeypatch.setattr("hourglass.cli.operators.score._judge_attempts", AsyncMock(return_value=ended))
     # The runner's streams are closed behind it, and other tests log, too.
-    monkeypatch.setattr("hourglass.cli.operators.score.log_only", lambda _: None)
+    monkeypatch.setattr("hourglass.cli.operators.score.set_up_lazy_logs", lambda _: None)
     chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}
     (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
     arguments = ["operator", "score", "--each", "--network", str(tmp_path / "network.yaml"), "-o", "json"]

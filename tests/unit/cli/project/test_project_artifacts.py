@@ -8,7 +8,7 @@ import pytest
 
 from hourglass.chain.create2 import address_of_creation
 from hourglass.cli.project.artifacts import compiled_contract
-from hourglass.cli.project.contracts import creation_of
+from hourglass.cli.project.contracts import creation_code
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
 from hourglass.workflow.abi import encode
@@ -137,10 +137,10 @@ def test_libraries_come_first_and_their_addresses_into_the_code(tmp_path: Path) 
     ],
 )
 def test_an_argument_is_what_its_author_wrote(kind: str, written: str, value: Any, tmp_path: Path) -> None:
-    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", takes=(kind,))
+    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", input_types=(kind,))
     (tmp_path / "hourglass.yaml").write_text(f"contracts:\n  Till: [Till, {written}]\n")
     (name, *arguments) = load_project(tmp_path).contracts["Till"]
-    made = creation_of(tmp_path, name, arguments, {"feed": Address(b"\x07" * 20)})
+    made = creation_code(tmp_path, name, arguments, {"feed": Address(b"\x07" * 20)})
     assert made == b"\x01" + encode([kind], [value])
 
 
@@ -158,10 +158,10 @@ def test_an_argument_is_what_its_author_wrote(kind: str, written: str, value: An
 def test_an_argument_that_can_t_be_meant_is_explained(
     kind: str, written: str, said: str, tmp_path: Path
 ) -> None:
-    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", takes=(kind,))
+    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", input_types=(kind,))
     (tmp_path / "hourglass.yaml").write_text(f"contracts:\n  Till: [Till, {written}]\n")
     (name, *arguments) = load_project(tmp_path).contracts["Till"]
     with pytest.raises(
         ConfigError, match=rf"constructor of Till takes \({kind}\)?.*{said}".replace("[", r"\[")
     ):
-        creation_of(tmp_path, name, arguments, {})
+        creation_code(tmp_path, name, arguments, {})

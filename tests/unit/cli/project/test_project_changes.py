@@ -11,7 +11,7 @@ from hourglass.chain.create2 import address_of_creation
 from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.project.changes import changed_contracts
-from hourglass.cli.project.contracts import creation_of, salt_of
+from hourglass.cli.project.contracts import creation_code, salt_of
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address
 
@@ -28,7 +28,7 @@ contracts:
 def project(tmp_path: Path) -> Path:
     """A project whose feed is deployed as its settings say."""
     (tmp_path / "hourglass.yaml").write_text(SETTINGS.format(decimals=2))
-    code = creation_of(tmp_path, "PriceFeed", ["$deliveries", "$creator", "prices", 2, "ETH / USD"], NAMED)
+    code = creation_code(tmp_path, "PriceFeed", ["$deliveries", "$creator", "prices", 2, "ETH / USD"], NAMED)
     feed = address_of_creation(code, salt_of("Feed"))
     write_addresses(tmp_path, LOCAL_CHAIN, {"Feed": feed, "Unknown": BY_HAND})
     return tmp_path
@@ -52,11 +52,11 @@ def test_a_real_contract_is_not_compared_with_its_stand_in(project: Path) -> Non
 async def test_a_running_network_says_what_to_compile_and_to_restart(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(local_project, "LOOK_S", 0.01)
+    monkeypatch.setattr(local_project, "POLL_INTERVAL_S", 0.01)
     said: list[str] = []
     deployment = SimpleNamespace(admin=SimpleNamespace(address=CREATOR), deliveries=DELIVERIES)
     network = cast("Any", SimpleNamespace(anvil=SimpleNamespace(chain_id=LOCAL_CHAIN), deployment=deployment))
-    telling = asyncio.create_task(LocalProject(project, said.append).tell_changes(network))
+    telling = asyncio.create_task(LocalProject(project, said.append).watch_contracts(network))
 
     async def told() -> str:
         async with asyncio.timeout(20):

@@ -8,10 +8,10 @@ import samples
 from samples import OPERATORS, SET, TABLE
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.cli.workflow.serving_operators import judged, who_serves
+from hourglass.cli.workflow.serving_operators import evaluate_serving_stake, query_serving_operators
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.definition import WorkflowDefinition
-from messages.subjects import PHASES, agent_consumer, serving_notes
+from messages.subjects import PHASES, agent_consumer, serving_metadata
 
 DEFINITION = WorkflowDefinition("w", (samples.phase(),))
 
@@ -19,7 +19,7 @@ DEFINITION = WorkflowDefinition("w", (samples.phase(),))
 def found(*answers: bool | None) -> list[tuple[str, str]]:
     """Rules and texts. The operators have 40, 25, 15, 12 and 8 % of the stake, and two thirds are needed."""
     serving = dict(zip(OPERATORS, answers, strict=True))
-    return [(one.rule, one.text) for one in judged(DEFINITION, [SET], {SET: TABLE}, serving)]
+    return [(one.rule, one.text) for one in evaluate_serving_stake(DEFINITION, [SET], {SET: TABLE}, serving)]
 
 
 def test_a_workflow_that_nobody_serves_is_a_warning_with_what_to_do() -> None:
@@ -49,11 +49,11 @@ async def bus() -> AsyncIterator[MemoryBus]:
     hub = MemoryHub()
     ours, other = definition_hash(DEFINITION), bytes(32)
     notes = [
-        serving_notes([ours]),
-        serving_notes([other]),
-        serving_notes([], True),
+        serving_metadata([ours]),
+        serving_metadata([other]),
+        serving_metadata([], True),
         {},
-        serving_notes([ours]),
+        serving_metadata([ours]),
     ]
     observer = MemoryBus(hub)
     await observer.ensure_streams((PHASES,))
@@ -72,5 +72,5 @@ async def bus() -> AsyncIterator[MemoryBus]:
 
 
 async def test_agents_tell_what_they_serve_where_they_listen(bus: MemoryBus) -> None:
-    serving = await who_serves(bus, OPERATORS, DEFINITION)
+    serving = await query_serving_operators(bus, OPERATORS, DEFINITION)
     assert [serving[one] for one in OPERATORS] == [True, False, True, None, False]

@@ -7,9 +7,9 @@ import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
-from hourglass.chain.codec import ERROR, PANIC, load_contract
-from hourglass.extensions.delivery.contracts.consumer_errors import error_text, refusal_of
-from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.chain.codec import ERROR_SELECTOR, PANIC_SELECTOR, load_contract
+from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert, error_text
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 
 CONSUMER = "0x" + "c0" * 20
 
@@ -24,16 +24,16 @@ def failed(reason: bytes) -> bytes:
     ("data", "text"),
     [
         (b"", "the call reverted without a reason, or ran out of gas"),
-        (ERROR + encode(["string"], ["not\ntoday"]), "not today"),
-        (PANIC + encode(["uint256"], [0x11]), "Panic(0x11): a number overflowed"),
-        (PANIC + encode(["uint256"], [0x99]), "Panic(0x99): see the Solidity documentation"),
+        (ERROR_SELECTOR + encode(["string"], ["not\ntoday"]), "not today"),
+        (PANIC_SELECTOR + encode(["uint256"], [0x11]), "Panic(0x11): a number overflowed"),
+        (PANIC_SELECTOR + encode(["uint256"], [0x99]), "Panic(0x99): see the Solidity documentation"),
         (b"\xde\xad\xbe\xef\x01", "0xdeadbeef01"),
         (b"\x08", "0x08"),
     ],
 )
 def test_every_form_of_error_has_words(data: bytes, text: str) -> None:
     assert error_text(data) == text
-    assert refusal_of(failed(data)) == DeliveryRefusal(Refused.TRY_AGAIN, text)
+    assert decode_delivery_revert(failed(data)) == DeliveryRefusal(RefusalOutcome.TRY_AGAIN, text)
 
 
 def test_errors_of_the_project_and_of_eigenlayer_have_names(
@@ -53,20 +53,20 @@ def test_errors_of_the_project_and_of_eigenlayer_have_names(
 
 
 def test_a_text_that_was_cut_off_is_shown_as_far_as_it_goes() -> None:
-    reason = (ERROR + encode(["string"], ["x" * 1_000]))[:256]
+    reason = (ERROR_SELECTOR + encode(["string"], ["x" * 1_000]))[:256]
     assert error_text(reason) == "x" * (256 - 68) + "…"
-    assert error_text(ERROR) == "…"
+    assert error_text(ERROR_SELECTOR) == "…"
 
 
 def test_errors_of_ready_made_consumers_say_whether_to_go_on() -> None:
     old = load_contract("PriceFeed").error_selector("OldResult") + encode(["uint64", "uint64"], [5, 3])
-    assert refusal_of(failed(old)) == DeliveryRefusal(Refused.DECLINED, "OldResult(5, 3)")
+    assert decode_delivery_revert(failed(old)) == DeliveryRefusal(RefusalOutcome.DECLINED, "OldResult(5, 3)")
     odd = load_contract("PriceFeed").error_selector("NotAPrice") + encode(["bytes"], [b"\x01"])
-    assert refusal_of(failed(odd)) == DeliveryRefusal(Refused.HOPELESS, "NotAPrice(0x01)")
+    assert decode_delivery_revert(failed(odd)) == DeliveryRefusal(RefusalOutcome.HOPELESS, "NotAPrice(0x01)")
 
 
 def test_a_consumer_can_not_pass_for_the_contract_itself() -> None:
     done = load_contract("Deliveries").error_selector("AlreadyDelivered")
     done += encode(["bytes32", "uint32"], [b"\x01" * 32, 0])
-    assert refusal_of(done).leads_to is Refused.DELIVERED
-    assert refusal_of(failed(done)).leads_to is Refused.TRY_AGAIN
+    assert decode_delivery_revert(done).outcome is RefusalOutcome.DELIVERED
+    assert decode_delivery_revert(failed(done)).outcome is RefusalOutcome.TRY_AGAIN

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from aggregator.event_dispatcher import Feed
-from aggregator.leader_rotation import MOST_PAID_FOR_STRANGERS, Pace, Turns, WorkState
+from aggregator.event_dispatcher import EventDispatcher
+from aggregator.leader_rotation import MAX_UNSPONSORED_REVERTS, LeaderRotation, TimingConfig, WorkState
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block
@@ -21,7 +21,7 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliveryArguments,
     DeliveryRefusal,
     LoggedDeliveryEvent,
-    Refused,
+    RefusalOutcome,
 )
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.reasons import Reason
@@ -60,16 +60,16 @@ class Chain:
         self.blocks: list[list[Any]] = [[]]
         self.forks = 0
         self.pool: list[Any] = [ConsumerSet(WORKFLOW, PHASE, Consumer(FEED, 100_000))]
-        self.sent: list[tuple[float, Address, int]] = []
+        self.traffic: list[tuple[float, Address, int]] = []
         """When, by whom, and the execution's number."""
         self.is_judged = True
         self.works: list[DeliveryWork] = []
         self.trouble: Callable[[DeliveryArguments], DeliveryRefusal | None] = lambda _: None
 
-    def tell(self, who: Address, execution: ExecutionId) -> None:
+    def append_events(self, who: Address, execution: ExecutionId) -> None:
         self.told.append((who, execution))
 
-    def complete(self, number: int, by: Address = FEED) -> None:
+    def backfill(self, number: int, by: Address = FEED) -> None:
         which = ExecutionId(number.to_bytes(32, "big"))
         self.pool.append(WorkflowExecutionStarted(which, WORKFLOW, by, b""))
         self.pool.append(PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"", 1, 1, FEED))
@@ -146,18 +146,18 @@ class Chain:
     async def prepare(self, arguments: DeliveryArguments, sender: Address) -> DeliverResult | DeliveryRefusal:
         await asyncio.sleep(0.05)
         if arguments.number in self.delivered():
-            return DeliveryRefusal(Refused.DELIVERED, "")
-        ready = DeliverResult(self.address, arguments.execution_id, is_judged=self.is_judged)
+            return DeliveryRefusal(RefusalOutcome.DELIVERED, "")
+        ready = DeliverResult(self.address, arguments.execution_id, is_checked_on_chain=self.is_judged)
         return self.trouble(arguments) or ready
 
-    async def is_own_start(self, workflow: WorkflowId, initiator: Address) -> bool:
+    async def is_sponsored_initiator(self, workflow: WorkflowId, initiator: Address) -> bool:
         return initiator != STRANGER
 
     def sender(self, who: Address) -> Callable[[Call], Awaitable[Receipt]]:
         async def send(call: Call) -> Receipt:
             assert isinstance(call, DeliverResult)
             number = int.from_bytes(call.data, "big")
-            self.sent.append((asyncio.get_running_loop().time(), who, number))
+            self.traffic.append((asyncio.get_running_loop().time(), who, number))
             self.pool.append(Delivered(ExecutionId(call.data), PHASE, FEED))
             while number not in self.delivered():
                 await asyncio.sleep(0.1)
@@ -176,18 +176,18 @@ def play(
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(chain.make_blocks())]
             for who in workers:
-                turns = Turns(who, Pace(turn_s=TURN_S))
+                turns = LeaderRotation(who, TimingConfig(turn_s=TURN_S))
                 work = DeliveryWork(
                     turns=turns,
                     deliveries=chain,
                     send=chain.sender(who),
-                    delivered=partial(chain.tell, who),
+                    delivered=partial(chain.append_events, who),
                 )
                 chain.works.append(work)
                 told: Any = chain
-                feed = Feed(AllEvents(told), chain.start_block, 1.0, followers=[work])
-                work.read_again = feed.read_again
-                following = turns.follow_list(chain.aggregators, lambda: None)
+                feed = EventDispatcher(AllEvents(told), chain.start_block, 1.0, subscribers=[work])
+                work.request_rescan = feed.request_resync
+                following = turns.poll_allowlist(chain.aggregators, lambda: None)
                 tasks += map(group.create_task, (work.run(group), feed.run(), following))
             await story(chain)
             for task in tasks:
@@ -200,12 +200,12 @@ def play(
 def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> None:
     async def story(chain: Chain) -> None:
         for number in range(1, 9):
-            chain.complete(number)
+            chain.backfill(number)
         await asyncio.sleep(60)
 
     together = play(story)
     first = submission_order(AGGREGATORS, ExecutionId(WORKFLOW), PHASE)[0]
-    assert [(who, number) for _, who, number in together.sent] == [(first, one) for one in range(1, 9)]
+    assert [(who, number) for _, who, number in together.traffic] == [(first, one) for one in range(1, 9)]
     for alone in AGGREGATORS:
         assert play(story, (alone,)).delivered() == list(range(1, 9)), "in order"
 
@@ -213,7 +213,7 @@ def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> Non
 def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_before_its_start() -> None:
     async def story(chain: Chain) -> None:
         chain.blocks[0] = [Delivered(ExecutionId(bytes(32)), PHASE, FEED)]
-        chain.complete(1)
+        chain.backfill(1)
         await asyncio.sleep(30)
 
     assert sorted(play(story).told) == [(who, (1).to_bytes(32, "big")) for who in AGGREGATORS]
@@ -221,7 +221,7 @@ def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_
 
 def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
     async def story(chain: Chain) -> None:
-        chain.complete(1)
+        chain.backfill(1)
         await asyncio.sleep(30)
         assert chain.delivered() == [1]
         (block,) = [number for number, one in enumerate(chain.blocks) if chain.delivered([one])]
@@ -230,33 +230,33 @@ def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
         await asyncio.sleep(60)
         assert chain.delivered() == [1]
 
-    assert len(play(story).sent) == 2
+    assert len(play(story).traffic) == 2
 
 
 def test_a_failing_consumer_delays_no_other_result_and_is_served_once_mended() -> None:
     async def story(chain: Chain) -> None:
         chain.trouble = lambda arguments: (
-            DeliveryRefusal(Refused.TRY_AGAIN, "busy") if arguments.number == 1 else None
+            DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "busy") if arguments.number == 1 else None
         )
-        chain.complete(1)
-        chain.complete(2)
+        chain.backfill(1)
+        chain.backfill(2)
         await asyncio.sleep(60)
         assert chain.delivered() == [2]
         chain.trouble = lambda _: None
         await asyncio.sleep(120)
         assert chain.delivered() == [2, 1]
 
-    assert len(play(story).sent) == 2
+    assert len(play(story).traffic) == 2
 
 
 def test_where_nobody_else_keeps_the_order_an_aggregator_does_and_says_so_once() -> None:
     async def story(chain: Chain) -> None:
         chain.is_judged = False
         chain.trouble = lambda arguments: (
-            DeliveryRefusal(Refused.TRY_AGAIN, "busy") if arguments.number == 1 else None
+            DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "busy") if arguments.number == 1 else None
         )
         for number in (1, 2, 3):
-            chain.complete(number)
+            chain.backfill(number)
         await asyncio.sleep(60)
         chain.trouble = lambda _: None
         await asyncio.sleep(120)
@@ -276,7 +276,7 @@ def test_an_endpoint_that_fails_and_a_mistake_of_ours_cost_time_only(error: Exce
             raise error
 
         chain.trouble = fail
-        chain.complete(1)
+        chain.backfill(1)
         await asyncio.sleep(100)
         chain.trouble = lambda _: None
         await asyncio.sleep(60)
@@ -290,22 +290,22 @@ def test_an_endpoint_that_fails_and_a_mistake_of_ours_cost_time_only(error: Exce
 
 def test_strangers_results_wait_for_the_creator_s_and_are_given_up_without_an_alert() -> None:
     async def story(chain: Chain) -> None:
-        chain.complete(1)
+        chain.backfill(1)
         await asyncio.sleep(30)
         chain.trouble = lambda arguments: (
-            DeliveryRefusal(Refused.HOPELESS, "NotAPrice()") if arguments.number == 2 else None
+            DeliveryRefusal(RefusalOutcome.HOPELESS, "NotAPrice()") if arguments.number == 2 else None
         )
         for number in range(2, 100):
-            chain.complete(number, by=STRANGER)
-        chain.complete(100)
+            chain.backfill(number, by=STRANGER)
+        chain.backfill(100)
         await asyncio.sleep(200)
 
     chain = play(story, AGGREGATORS[:1])
-    numbers = [number for _, _, number in chain.sent]
+    numbers = [number for _, _, number in chain.traffic]
     assert numbers.index(100) < 10, "a few at once, and the creator's first"
     (work,) = chain.works
     assert work.given_up == 0
-    refused = [one for one in work.owed.owed.values() if one.arguments.number == 2]
+    refused = [one for one in work.pending.deliveries.values() if one.arguments.number == 2]
     assert [one.progress.state for one in refused] == [WorkState.DECLINED]
 
 
@@ -314,13 +314,13 @@ def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() 
         async def revert(call: Call) -> Receipt:
             assert isinstance(call, DeliverResult)
             number = int.from_bytes(call.data, "big")
-            chain.sent.append((0.0, FEED, number))
+            chain.traffic.append((0.0, FEED, number))
             raise RevertedError(Reason.CALL_REFUSED, "ConsumerFailed")
 
         (work,) = chain.works
         work.send = revert
         for number in range(1, 20):
-            chain.complete(number, by=STRANGER)
+            chain.backfill(number, by=STRANGER)
         await asyncio.sleep(3_000)
 
-    assert len(play(story, AGGREGATORS[:1]).sent) <= 2 * MOST_PAID_FOR_STRANGERS + 4
+    assert len(play(story, AGGREGATORS[:1]).traffic) <= 2 * MAX_UNSPONSORED_REVERTS + 4

@@ -8,7 +8,11 @@ from hypothesis import strategies as st
 
 from aggregator.leader_rotation import WorkState
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
-from hourglass.extensions.delivery.jobs.pending_results import MAX_GIVEN_UP, OwedResult, OwedResults
+from hourglass.extensions.delivery.jobs.pending_results import (
+    MAX_ABANDONED,
+    PendingDeliveries,
+    PendingDelivery,
+)
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import (
     MAX_REWIND_BLOCKS,
@@ -41,7 +45,7 @@ class Chain:
     """Tells what happens, one block after another."""
 
     def __init__(self) -> None:
-        self.owed = OwedResults(started_before=0, is_whole=True)
+        self.owed = PendingDeliveries(started_before=0, is_backfill_complete=True)
         self.block = 0
 
     def say(self, *events: Any) -> None:
@@ -59,12 +63,12 @@ class Chain:
         completed = PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"%d" % number, 1, 1, ME)
         self.say(completed, WorkflowCompleted(which))
 
-    def only(self) -> OwedResult:
-        (one,) = self.owed.open()
+    def narrow_subjects(self) -> PendingDelivery:
+        (one,) = self.owed.undelivered()
         return one
 
     def numbers(self) -> list[int]:
-        return [one.arguments.number for one in self.owed.open()]
+        return [one.arguments.number for one in self.owed.undelivered()]
 
 
 @pytest.fixture
@@ -77,7 +81,7 @@ def test_results_are_owed_from_the_naming_of_a_consumer_on(chain: Chain) -> None
     chain.name()
     chain.run(2, QUIET)
     chain.run(3)
-    assert [(one.arguments.number, one.arguments.result) for one in chain.owed.open()] == [(3, b"3")]
+    assert [(one.arguments.number, one.arguments.result) for one in chain.owed.undelivered()] == [(3, b"3")]
 
 
 def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
@@ -90,23 +94,23 @@ def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
 
 def test_nothing_is_owed_before_it_is_known_how_many_executions_came_before(chain: Chain) -> None:
     """The contract takes a result by its execution's number."""
-    chain.owed = OwedResults()
+    chain.owed = PendingDeliveries()
     chain.name()
     chain.run(1)
     assert chain.numbers() == []
     assert not chain.owed.is_idle
-    chain.owed.know_count(41)
+    chain.owed.set_execution_count(41)
     assert chain.numbers() == [42]
 
 
 def test_a_reorg_that_takes_a_delivery_back_makes_it_due_again(chain: Chain) -> None:
     chain.name()
     chain.run(1)
-    one = chain.only()
-    one.progress.done(5.0)
+    one = chain.narrow_subjects()
+    one.progress.mark_done(5.0)
     chain.say(Delivered(execution(1), PHASE, FEED.account))
     chain.owed.rewind(BlockNumber(chain.block), 9.0)
-    assert chain.only() is one
+    assert chain.narrow_subjects() is one
     assert (one.progress.state, one.progress.since, one.progress.next_try) == (WorkState.DUE, 9.0, 0.0)
 
 
@@ -131,49 +135,52 @@ def test_a_deep_reorg_is_refused(chain: Chain) -> None:
 def test_naming_a_consumer_again_has_everything_tried_again(chain: Chain) -> None:
     chain.name()
     chain.run(1)
-    chain.only().progress.end(WorkState.GIVEN_UP, "NotAPrice(0x)")
+    chain.narrow_subjects().progress.end(WorkState.GIVEN_UP, "NotAPrice(0x)")
     chain.name(Consumer(STRANGER, 1))
-    assert (chain.only().progress.state, chain.only().progress.tries) == (WorkState.DUE, 0)
+    assert (chain.narrow_subjects().progress.state, chain.narrow_subjects().progress.tries) == (
+        WorkState.DUE,
+        0,
+    )
 
 
 def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain) -> None:
     chain.name()
     for who in (ME, STRANGER):
-        chain.owed.owners.learn((WORKFLOW, who), who == ME)
+        chain.owed.sponsorship.record_sponsorship((WORKFLOW, who), who == ME)
     chain.run(1)
-    chain.only().progress.refused(0.0, "busy")
-    count = MAX_GIVEN_UP + MAX_REWIND_BLOCKS
+    chain.narrow_subjects().progress.record_rejection(0.0, "busy")
+    count = MAX_ABANDONED + MAX_REWIND_BLOCKS
     for number in range(2, count):
-        chain.run(number, by=STRANGER if number % 2 else ME)
-        latest = next(reversed(chain.owed.owed.values()))
+        chain.run(number, for_account=STRANGER if number % 2 else ME)
+        latest = next(reversed(chain.owed.deliveries.values()))
         latest.progress.end(WorkState.DECLINED, "")
         if number % 4 == 0:
             chain.say(Delivered(execution(number), PHASE, FEED.account))
-    states = [one.state for one in chain.owed.owed.values()]
+    states = [one.state for one in chain.owed.deliveries.values()]
     assert states.count("failing") == 1
     assert states.count("delivered") <= MAX_REWIND_BLOCKS
-    assert states.count("declined") <= 2 * MAX_GIVEN_UP
+    assert states.count("declined") <= 2 * MAX_ABANDONED
     assert len(states) < count
 
 
 def test_whom_the_creator_comes_to_trust_is_no_stranger_for_ever(chain: Chain) -> None:
     chain.name()
-    chain.owed.owners.learn((WORKFLOW, STRANGER), False)
-    chain.run(1, by=STRANGER)
-    assert chain.owed.unknown_starts == ()
-    chain.owed.acted(chain.only())
-    chain.run(2, by=STRANGER)
-    assert chain.owed.unknown_starts == ((WORKFLOW, STRANGER),)
+    chain.owed.sponsorship.record_sponsorship((WORKFLOW, STRANGER), False)
+    chain.run(1, for_account=STRANGER)
+    assert chain.owed.unknown_initiators == ()
+    chain.owed.mark_processed(chain.narrow_subjects())
+    chain.run(2, for_account=STRANGER)
+    assert chain.owed.unknown_initiators == ((WORKFLOW, STRANGER),)
 
 
 def test_a_result_knows_of_later_ones_that_its_consumer_acted_on(chain: Chain) -> None:
     chain.name()
     chain.run(1)
     chain.run(2)
-    older, newer = chain.owed.open()
-    assert chain.owed.later_than(older) is None
-    chain.owed.acted(newer)
-    assert (chain.owed.later_than(older), chain.owed.later_than(newer)) == (2, None)
+    older, newer = chain.owed.undelivered()
+    assert chain.owed.superseding_execution(older) is None
+    chain.owed.mark_processed(newer)
+    assert (chain.owed.superseding_execution(older), chain.owed.superseding_execution(newer)) == (2, None)
 
 
 ACTIONS = st.lists(
@@ -214,35 +221,37 @@ def test_reading_the_past_last_gives_what_reading_all_in_order_gives(
             state[which] = action
         events.append((BlockNumber(block), event))
 
-    whole = OwedResults(started_before=0, is_whole=True)
+    whole = PendingDeliveries(started_before=0, is_backfill_complete=True)
     for block, event in events:
         whole.add(block, event, 0.0)
     begun = [one.execution_id for _, one in events if isinstance(one, WorkflowExecutionStarted)]
     before = [one for block, one in events if block < start and isinstance(one, WorkflowExecutionStarted)]
-    book = OwedResults(BlockNumber(start), started_before=len(before))
+    book = PendingDeliveries(BlockNumber(start), started_before=len(before))
     for block, event in events:
         if block >= start:
             book.add(block, event, 0.0)
     for one in book.unknown_executions:
-        book.know_execution(one, WORKFLOW, begun.index(one) + 1)
-    for place in book.unknown_places:
-        book.know_consumer(place, named)
+        book.record_execution(one, WORKFLOW, begun.index(one) + 1)
+    for place in book.phases_with_unknown_consumer:
+        book.record_consumer(place, named)
     for last in range(start, -size, -size):
         part = [(block, one) for block, one in events if last - size <= block < last]
         book.add_earlier(part, 0.0, is_last=last - size <= 0)
-    assert book.is_whole
+    assert book.is_backfill_complete
     assert _owed(book) == _owed(whole)
 
 
-def _owed(book: OwedResults) -> list[tuple[Any, ...]]:
-    return [(one.arguments, one.completed, book.consumer_of(*one.place)) for one in book.open()]
+def _owed(book: PendingDeliveries) -> list[tuple[Any, ...]]:
+    return [
+        (one.arguments, one.completed, book.consumer_of(*one.workflow_phase)) for one in book.undelivered()
+    ]
 
 
 def test_a_consumer_may_act_in_the_very_block_of_a_result_unless_that_breaks_the_order_or_costs_for_nothing(
     chain: Chain,
 ) -> None:
     def expected(number: int) -> int | None:
-        found = chain.owed.expected((execution(number), PHASE), b"result")
+        found = chain.owed.same_block_delivery((execution(number), PHASE), b"result")
         return None if found is None else found.number
 
     chain.say(WorkflowExecutionStarted(execution(1), WORKFLOW, ME, b""))
@@ -257,10 +266,10 @@ def test_a_consumer_may_act_in_the_very_block_of_a_result_unless_that_breaks_the
     assert expected(1) == 1
 
     chain.say(WorkflowExecutionStarted(execution(3), WORKFLOW, STRANGER, b""))
-    chain.owed.owners.learn((WORKFLOW, STRANGER), is_own=False)
+    chain.owed.sponsorship.record_sponsorship((WORKFLOW, STRANGER), is_own=False)
     assert expected(3) is None, "a stranger's result waits"
 
-    chain.owed.only_mined.add((WORKFLOW, PHASE))
+    chain.owed.same_block_disabled.add((WORKFLOW, PHASE))
     assert expected(1) is None
 
 
@@ -281,16 +290,16 @@ def test_a_reorg_soon_after_a_restart_leaves_a_result_owed(
         (7, Delivered(which, PHASE, FEED.account)),
     ]
     started_before = int(first > 2)
-    owed = OwedResults(BlockNumber(first), started_before=started_before if knows_count else None)
+    owed = PendingDeliveries(BlockNumber(first), started_before=started_before if knows_count else None)
     for block, event in mined:
         if block >= first:
             owed.add(block, event, 0.0)
     owed.add_earlier([one for one in mined if one[0] < first], 0.0, is_last=True)
-    owed.know_count(started_before)
-    assert not list(owed.open())
+    owed.set_execution_count(started_before)
+    assert not list(owed.undelivered())
 
     owed.rewind(BlockNumber(first_removed), 0.0)
     for block, event in mined[:-1]:
         if block >= first_removed:
             owed.add(BlockNumber(8), event, 0.0)
-    assert [one.arguments.number for one in owed.open()] == [1]
+    assert [one.arguments.number for one in owed.undelivered()] == [1]

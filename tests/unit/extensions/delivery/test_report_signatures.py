@@ -8,14 +8,14 @@ import pytest
 import report_samples
 import samples
 
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import verify_any
 from hourglass.certificate.digests import message_hash
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.reasons import Reason
-from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import InputsHash, Round
 from messages.types import Attestation, Refusal, ReportRequest
@@ -41,12 +41,12 @@ class Scene:
 
     answers: Answers
     asked: list[ReportRequest] = field(default_factory=list)
-    refused: list[Reason] = field(default_factory=list)
+    add_refusal: list[Reason] = field(default_factory=list)
     signatures: ReportSignatures = field(init=False)
 
     def __post_init__(self) -> None:
-        pace = Pace(solicit_s=1.0)
-        self.signatures = ReportSignatures(self, samples.BACKEND, SharedChecks(), lambda: pace)  # type: ignore[arg-type]
+        pace = TimingConfig(solicit_s=1.0)
+        self.signatures = ReportSignatures(self, samples.BACKEND, BatchVerifier(), lambda: pace)  # type: ignore[arg-type]
 
     async def publish(self, _subject: str, data: bytes) -> None:
         request = decode(data)
@@ -54,10 +54,10 @@ class Scene:
         self.asked.append(request)
         for one in self.answers(request):
             if (reason := self.signatures.receive(one)) is not None:
-                self.refused.append(reason)
+                self.add_refusal.append(reason)
 
     async def certified(self) -> CertifiedReport:
-        return await self.signatures.certified(REQUEST, samples.TABLE, samples.THRESHOLD)
+        return await self.signatures.certify(REQUEST, samples.TABLE, samples.THRESHOLD)
 
 
 def test_a_quorum_s_certificate_holds() -> None:
@@ -117,7 +117,7 @@ def test_other_reports_and_others_answers_do_not_count() -> None:
     with pytest.raises(ChainError, match="55 % of the stake signed the report to chain 8453") as caught:
         run_simulated(scene.certified, 1)
     assert caught.value.reason is Reason.QUORUM_NOT_REACHED
-    assert scene.refused[:4] == [
+    assert scene.add_refusal[:4] == [
         Reason.NOT_A_MEMBER,
         Reason.WRONG_ROUND,
         Reason.WRONG_REFERENCE_TIMESTAMP,

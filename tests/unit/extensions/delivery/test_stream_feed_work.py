@@ -9,20 +9,20 @@ import pytest
 import samples
 from stream_feeds import FeedChain
 
-from aggregator.leader_rotation import Turns
-from aggregator.streams import Streamed
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.streams import ProvenStreamValue
 from hourglass import Consumer, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
-from hourglass.extensions.delivery.jobs.stream_feeds import FRESH_S, StreamFeedWork
+from hourglass.extensions.delivery.jobs.stream_feeds import MAX_VALUE_AGE_S, StreamFeedWork
 from hourglass.extensions.delivery.metrics import feed_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.feed_updates import answer_in
+from hourglass.workflow.feed_updates import decode_price
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams import StreamValue
 
@@ -37,7 +37,7 @@ class Scene:
     """Two aggregators in the order of their turns, and one feed."""
 
     chain: FeedChain = field(default_factory=FeedChain)
-    named: Consumer | None = field(default_factory=lambda: Consumer(FEED))
+    log_fields: Consumer | None = field(default_factory=lambda: Consumer(FEED))
     creator: Address = CREATOR
     works: list[StreamFeedWork] = field(default_factory=list)
     updates: list[tuple[int, int]] = field(default_factory=list)
@@ -46,21 +46,21 @@ class Scene:
     certificate_gas: int = 0
 
     def __post_init__(self) -> None:
-        self.works = [self._work(turn) for turn in range(2)]
+        self.works = [self._execute(turn) for turn in range(2)]
 
-    def _work(self, turn: int) -> StreamFeedWork:
+    def _execute(self, turn: int) -> StreamFeedWork:
         async def consumer_of(*_: object) -> Consumer | None:
-            return self.named
+            return self.log_fields
 
         async def send(call: Any) -> Any:
             receipt = await self.chain.send(call)
             (proof,) = load_contract("StreamFeed").arguments("update", call.data)
-            self.chain.latest = answer_in(StreamProof.decode(proof).signed)
+            self.chain.latest = decode_price(StreamProof.decode(proof).signed)
             self.updates.append((turn, self.chain.latest.time))
             return receipt
 
         return StreamFeedWork(
-            turns=Turns(ORDER[turn], listed=ORDER),
+            turns=LeaderRotation(ORDER[turn], allowlist=ORDER),
             chain=cast("Any", self.chain),
             consumer_of=consumer_of,
             send=send,
@@ -75,10 +75,10 @@ class Scene:
             signed = StreamValue(self.second, self.second, price.to_bytes(32, "big", signed=True))
             proof = StreamProof(1, 1, self.creator, 1, self.second, 0, signed, b"")
             for work in self.works:
-                value = Streamed(
+                value = ProvenStreamValue(
                     samples.EXECUTION, "price", proof, self.creator, 1, RULE, self.certificate_gas
                 )
-                work.certified(KEY, value)
+                work.on_value_certified(KEY, value)
             await asyncio.sleep(1)
 
     @property
@@ -179,7 +179,7 @@ def test_a_feed_that_was_refusing_gets_the_latest_value_but_none_of_a_stream_tha
         assert [time for _, time in scene.updates] in ([5], [6])
         scene.chain.failure = refusing
         await scene.stream(9)
-        await asyncio.sleep(FRESH_S)
+        await asyncio.sleep(MAX_VALUE_AGE_S)
         scene.chain.failure = None
         await asyncio.sleep(600)
 
@@ -188,13 +188,13 @@ def test_a_feed_that_was_refusing_gets_the_latest_value_but_none_of_a_stream_tha
 
 
 def test_a_feed_that_is_named_later_gets_the_next_value() -> None:
-    scene = Scene(named=None)
+    scene = Scene(log_fields=None)
 
     async def story() -> None:
         await scene.stream(7, 7, 7)
         assert not scene.works[0].status(samples.EXECUTION)
-        scene.named = Consumer(FEED)
-        scene.works[0].add(LoggedDeliveryEvent(1, b"", 0, b"", ConsumerSet(*KEY[:2], scene.named)))
+        scene.log_fields = Consumer(FEED)
+        scene.works[0].add(LoggedDeliveryEvent(1, b"", 0, b"", ConsumerSet(*KEY[:2], scene.log_fields)))
         await scene.stream(7, 7)
 
     play(scene, story)

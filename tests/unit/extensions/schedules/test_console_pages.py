@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from aggregator.console.rendering import rendered
+from aggregator.console.rendering import render_page
 from hourglass import Context, Workflow
 from hourglass.extensions.schedules.console_pages import TEMPLATES
-from hourglass.extensions.schedules.console_view import schedule_page, with_names
+from hourglass.extensions.schedules.console_view import add_trigger_names, build_schedule_page
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
-from hourglass.extensions.schedules.contracts.status import PossibleStart, standing
-from hourglass.extensions.schedules.jobs.starts import Scheduled
+from hourglass.extensions.schedules.contracts.status import PossibleStart, describe_schedule
+from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import AwaitedResult
@@ -22,9 +22,9 @@ RUN = ExecutionState(ExecutionId(b"\7" * 32), WorkflowId(bytes(32)), WHICH, b"",
 
 def test_a_schedule_s_page_says_why_it_starts_nothing() -> None:
     refusal, due = f"DepositTooSmall({ETHER}, 5)", PossibleStart(NOW - 600)
-    view = schedule_page(Scheduled(HOURLY, refusal, due), [RUN], NOW)
-    assert (view.state, view.status) == ("needs attention", standing(HOURLY, NOW, due, refusal))
-    page = rendered(TEMPLATES / "schedule.html", view=view, **FRAME)
+    view = build_schedule_page(ScheduleSnapshot(HOURLY, refusal, due), [RUN], NOW)
+    assert (view.state, view.status) == ("needs attention", describe_schedule(HOURLY, NOW, due, refusal))
+    page = render_page(TEMPLATES / "schedule.html", view=view, **FRAME)
     assert "a start costs 1 ETH" in page
     assert f"/console/executions/0x{RUN.execution_id.hex()}" in page
     assert "<prices>" not in page
@@ -39,19 +39,21 @@ def test_the_list_has_those_for_results_by_their_names() -> None:
 
     event = AwaitedResult("oracle", "update").event(OWNER, OWNER)
     awaits = EventSchedule(WHICH, "desk", event.emitter, event.topics, BlockNumber(0))
-    unnamed = Scheduled(replace(HOURLY, next_at=None, awaits=awaits, starts="result of a workflow"), "")
-    named = with_names(unnamed, [oracle.compile()])
+    unnamed = ScheduleSnapshot(
+        replace(HOURLY, next_at=None, awaits=awaits, starts="result of a workflow"), ""
+    )
+    named = add_trigger_names(unnamed, [oracle.compile()])
     assert named.stands.starts == "result of oracle: update"
-    assert with_names(unnamed, []) == unnamed
-    page = rendered(TEMPLATES / "schedules.html", rows=[schedule_page(named, [], NOW)], **FRAME)
+    assert add_trigger_names(unnamed, []) == unnamed
+    page = render_page(TEMPLATES / "schedules.html", rows=[build_schedule_page(named, [], NOW)], **FRAME)
     assert "result of oracle: update" in page
 
 
 def test_a_schedule_for_a_year_that_python_does_not_know_spoils_no_page() -> None:
-    view = schedule_page(Scheduled(replace(HOURLY, next_at=2**40 - 2), ""), [], NOW)
+    view = build_schedule_page(ScheduleSnapshot(replace(HOURLY, next_at=2**40 - 2), ""), [], NOW)
     assert "after the year 9999" in view.status.sentence
     for page in (
-        rendered(TEMPLATES / "schedule.html", view=view, **FRAME),
-        rendered(TEMPLATES / "schedules.html", rows=[view], **FRAME),
+        render_page(TEMPLATES / "schedule.html", view=view, **FRAME),
+        render_page(TEMPLATES / "schedules.html", rows=[view], **FRAME),
     ):
         assert "9999-12-31" in page

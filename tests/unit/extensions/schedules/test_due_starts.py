@@ -1,8 +1,8 @@
 """What schedules have due is neither lost nor kept for ever."""
 
-from aggregator.leader_rotation import START, Progress, WorkState
-from hourglass.extensions.schedules.contracts.port import EventSchedule, Happened, Occurrence
-from hourglass.extensions.schedules.jobs.due_starts import MOST_FOLLOWED, DueStart, DueStarts
+from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
+from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence
+from hourglass.extensions.schedules.jobs.due_starts import MAX_RECHECKED_STARTS, DueStart, DueStarts
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.starting_event import StartingEvent
 
@@ -17,27 +17,30 @@ def waiting(since: int = 0) -> EventSchedule:
     return EventSchedule(FIRST, "service", OWN, (), BlockNumber(since))
 
 
-def happened(through: int, *found: Occurrence) -> Happened:
-    return Happened(BlockNumber(through), found)
+def happened(through: int, *found: Occurrence) -> EventScan:
+    return EventScan(BlockNumber(through), found)
 
 
 def due(*occurrences: Occurrence, looks: int = 0, may_restart: bool = False) -> dict[Occurrence, DueStart]:
     """`looks`: since they were started; 0: nobody has."""
     stand = WorkState.SENT if looks else WorkState.DUE
-    return {one: DueStart(one, Progress(0.0, START, stand, looks=looks), may_restart) for one in occurrences}
+    return {
+        one: DueStart(one, RetryState(0.0, SCHEDULE_RETRY_POLICY, stand, rechecks=looks), may_restart)
+        for one in occurrences
+    }
 
 
 def test_an_old_event_is_kept_until_no_reorg_can_take_its_start_back() -> None:
     starts, old = DueStarts(), event(FIRST, 50)
     starts.by_schedule[FIRST] = due(old, looks=2)
-    starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
+    starts.merge_events(waiting(), BlockNumber(100), happened(400), 0.0)
     assert list(starts.by_schedule[FIRST]) == [old]
-    starts.by_schedule[FIRST][old].progress.looks = 3
+    starts.by_schedule[FIRST][old].progress.rechecks = 3
     starts.by_schedule[FIRST][old].may_restart = True
-    starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
+    starts.merge_events(waiting(), BlockNumber(100), happened(400), 0.0)
     assert list(starts.by_schedule[FIRST]) == [old], "its execution may fail"
     starts.by_schedule[FIRST][old].may_restart = False
-    starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
+    starts.merge_events(waiting(), BlockNumber(100), happened(400), 0.0)
     assert starts.by_schedule == {}
 
 
@@ -45,36 +48,36 @@ def test_an_event_that_a_reorg_has_taken_back_starts_nothing_any_more() -> None:
     starts = DueStarts()
     old, stands, replaced, unseen = (event(FIRST, block) for block in (50, 300, 301, 400))
     starts.by_schedule[FIRST] = due(old, stands, replaced, unseen)
-    starts.take_events(waiting(), BlockNumber(100), happened(356, stands), 0.0)
+    starts.merge_events(waiting(), BlockNumber(100), happened(356, stands), 0.0)
     assert list(starts.by_schedule[FIRST]) == [old, stands, unseen]
 
 
 def test_events_from_before_a_schedule_was_resumed_start_nothing_any_more() -> None:
     starts, before, after = DueStarts(), event(FIRST, 50), event(FIRST, 70)
     starts.by_schedule[FIRST] = due(before, after)
-    starts.take_events(waiting(since=60), BlockNumber(100), happened(400), 0.0)
+    starts.merge_events(waiting(since=60), BlockNumber(100), happened(400), 0.0)
     assert list(starts.by_schedule[FIRST]) == [after]
 
 
 def test_started_events_that_are_looked_at_again_are_limited() -> None:
     starts = DueStarts()
-    many = [event(FIRST, 1, number) for number in range(MOST_FOLLOWED + 5)]
+    many = [event(FIRST, 1, number) for number in range(MAX_RECHECKED_STARTS + 5)]
     starts.by_schedule[FIRST] = due(*many, looks=1, may_restart=True)
-    starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
+    starts.merge_events(waiting(), BlockNumber(100), happened(400), 0.0)
     assert list(starts.by_schedule[FIRST]) == many[5:]
 
 
 def test_what_is_no_longer_due_is_forgotten_unless_it_is_under_way() -> None:
     starts = DueStarts()
-    starts.take_times([FIRST, SECOND], [Occurrence(FIRST, 5), Occurrence(SECOND, 5)], 0.0)
+    starts.update_timed([FIRST, SECOND], [Occurrence(FIRST, 5), Occurrence(SECOND, 5)], 0.0)
     (begun,) = starts.by_schedule[FIRST].values()
-    begun.progress.is_under_way = True
-    starts.take_times([FIRST, SECOND], [Occurrence(SECOND, 10)], 1.0)
+    begun.progress.is_in_flight = True
+    starts.update_timed([FIRST, SECOND], [Occurrence(SECOND, 10)], 1.0)
     assert {one.at for one in starts.by_schedule[FIRST]} | {one.at for one in starts.by_schedule[SECOND]} == {
         5,
         10,
     }
-    begun.progress.is_under_way = False
-    starts.take_times([FIRST], [], 2.0)
-    starts.keep([SECOND])
+    begun.progress.is_in_flight = False
+    starts.update_timed([FIRST], [], 2.0)
+    starts.retain_schedules([SECOND])
     assert list(starts.by_schedule) == [SECOND]

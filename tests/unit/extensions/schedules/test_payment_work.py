@@ -4,9 +4,14 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from aggregator.leader_rotation import Turns
+from aggregator.leader_rotation import LeaderRotation
 from hourglass.chain.calls import Call, Receipt
-from hourglass.extensions.schedules.contracts.port import Begun, EventSchedule, NotStarted, StartOccurrence
+from hourglass.extensions.schedules.contracts.port import (
+    EventSchedule,
+    NotStarted,
+    StartedExecution,
+    StartOccurrence,
+)
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
@@ -21,16 +26,18 @@ NOTHING_OWED = NotStarted(Reason.NOT_DUE, "NothingOwed()")
 class Contract:
     """What was started, and whether a result vouches for it."""
 
-    started: list[Begun] = field(default_factory=list)
+    started: list[StartedExecution] = field(default_factory=list)
     vouched: bool = True
     ended: bool = False
     """Without a result."""
     paid: list[bytes] = field(default_factory=list)
 
-    async def begun(self, waiting: tuple[EventSchedule, ...], starter: Address) -> tuple[Begun, ...]:
+    async def started_executions(
+        self, waiting: tuple[EventSchedule, ...], starter: Address
+    ) -> tuple[StartedExecution, ...]:
         return tuple(self.started)
 
-    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
         if self.ended:
             return replace(NOTHING_OWED, is_over=True)
         return StartOccurrence(SCHEDULE, begun.execution_id) if self.vouched else NOTHING_OWED
@@ -44,7 +51,7 @@ def collected(contract: Contract, *stories: Callable[[PaymentWork], None]) -> No
     """Have an aggregator look at what it is owed, a minute after each of these."""
 
     async def main() -> None:
-        work = PaymentWork(turns=Turns(ME), schedules=contract, send=contract.send)
+        work = PaymentWork(turns=LeaderRotation(ME), schedules=contract, send=contract.send)
         async with asyncio.TaskGroup() as group:
             working = group.create_task(work.run(group))
             for story in stories:
@@ -60,7 +67,9 @@ def test_what_is_mined_after_a_restart_is_paid_for_once_it_is_vouched_for() -> N
     contract = Contract()
 
     def start(_: PaymentWork) -> None:
-        contract.started = [Begun(SCHEDULE, ExecutionId(bytes([number]) * 32)) for number in range(40)]
+        contract.started = [
+            StartedExecution(SCHEDULE, ExecutionId(bytes([number]) * 32)) for number in range(40)
+        ]
         contract.vouched = False
 
     def vouch(_: PaymentWork) -> None:
@@ -73,15 +82,15 @@ def test_what_is_mined_after_a_restart_is_paid_for_once_it_is_vouched_for() -> N
 
 
 def test_a_start_counts_as_unpaid_until_the_schedule_has_paid_and_for_good_without_a_result() -> None:
-    one, other = (Begun(SCHEDULE, ExecutionId(bytes([number]) * 32)) for number in (1, 2))
+    one, other = (StartedExecution(SCHEDULE, ExecutionId(bytes([number]) * 32)) for number in (1, 2))
     contract = Contract([one, other], vouched=False)
 
     def pay(work: PaymentWork) -> None:
-        assert work.unpaid(SCHEDULE) == 2
+        assert work.count_unpaid(SCHEDULE) == 2
         contract.started = [replace(one, is_paid=True), other]
         contract.ended = True
 
     def look(work: PaymentWork) -> None:
-        assert work.unpaid(SCHEDULE) == 1
+        assert work.count_unpaid(SCHEDULE) == 1
 
     collected(contract, lambda _: None, pay, look, look)

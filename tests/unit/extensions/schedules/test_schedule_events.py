@@ -2,9 +2,9 @@
 
 from collections import Counter
 
-from hourglass.extensions.schedules.contracts.events import MANY
+from hourglass.extensions.schedules.contracts.events import MAX_EVENTS_PER_SCAN
 from hourglass.extensions.schedules.contracts.port import EventSchedule
-from hourglass.testing.chain_under_test import STRANGER, chain_in_memory
+from hourglass.testing.chain_under_test import THIRD_PARTY, chain_in_memory
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.identifiers import BlockNumber
@@ -23,13 +23,13 @@ async def test_a_transaction_is_read_once_unless_its_block_is_replaced() -> None
         events = MemorySchedules(MemoryChain(world.chain.ledger, count))
         for number in range(9):
             emitter = await world.log([MOVED], bytes([number]))
-        waiting = (EventSchedule(STRANGER.address, "service", emitter, (MOVED,), BlockNumber(0)),)
-        first = await events.happened(waiting, None)
+        waiting = (EventSchedule(THIRD_PARTY.address, "service", emitter, (MOVED,), BlockNumber(0)),)
+        first = await events.scan_events(waiting, None)
         assert [one.event.data for one in first.occurrences if one.event] == [bytes([n]) for n in range(9)]
-        assert await events.happened(waiting, None) == first
+        assert await events.scan_events(waiting, None) == first
         assert asked["logs_of"] == 9
         world.chain.ledger.reorg(1)
-        assert len((await events.happened(waiting, None)).occurrences) == 8
+        assert len((await events.scan_events(waiting, None)).occurrences) == 8
 
 
 async def test_events_that_are_too_small_cost_no_request_of_their_own() -> None:
@@ -43,8 +43,8 @@ async def test_events_that_are_too_small_cost_no_request_of_their_own() -> None:
         for number in (5, 99, 100, 2**255):
             emitter = await world.log([MOVED], number.to_bytes(32, "big"))
         await world.log([MOVED], b"\xff")
-        waits = EventSchedule(STRANGER.address, "service", emitter, (MOVED,), BlockNumber(0), at_least=100)
-        found = await MemorySchedules(MemoryChain(world.chain.ledger, count)).happened((waits,), None)
+        waits = EventSchedule(THIRD_PARTY.address, "service", emitter, (MOVED,), BlockNumber(0), at_least=100)
+        found = await MemorySchedules(MemoryChain(world.chain.ledger, count)).scan_events((waits,), None)
         data = [one.event.data for one in found.occurrences if one.event]
         assert [int.from_bytes(one, "big") for one in data] == [100, 2**255]
         assert asked["logs_of"] == 2
@@ -53,15 +53,15 @@ async def test_events_that_are_too_small_cost_no_request_of_their_own() -> None:
 async def test_very_many_events_are_read_a_part_at_a_time_and_none_is_left_out() -> None:
     async with chain_in_memory() as world:
         assert isinstance(world.chain, MemoryChain)
-        for number in range(3 * MANY):
+        for number in range(3 * MAX_EVENTS_PER_SCAN):
             emitter = await world.log([MOVED], number.to_bytes(32, "big"))
         schedules = MemorySchedules(world.chain)
-        waits = EventSchedule(STRANGER.address, "service", emitter, (MOVED,), BlockNumber(0))
+        waits = EventSchedule(THIRD_PARTY.address, "service", emitter, (MOVED,), BlockNumber(0))
         since, found, head = BlockNumber(0), [], (await world.chain.head()).number
         while since <= head:
-            happened = await schedules.happened((waits,), since)
-            assert len(happened.occurrences) < 2 * MANY
+            happened = await schedules.scan_events((waits,), since)
+            assert len(happened.occurrences) < 2 * MAX_EVENTS_PER_SCAN
             found += happened.occurrences
             since = BlockNumber(happened.through + 1)
         data = [int.from_bytes(one.event.data, "big") for one in found if one.event]
-        assert data == list(range(3 * MANY))
+        assert data == list(range(3 * MAX_EVENTS_PER_SCAN))

@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.listing import (
-    MOST_KEPT,
-    MOST_PAGES,
-    MOST_REFUSED,
-    PAGE,
-    Pages,
+    MAX_FAILED_REQUESTS,
+    MAX_PAGES_PER_POLL,
+    MAX_TRACKED,
+    PAGE_SIZE,
+    PageRotation,
     ScheduleList,
-    claim,
+    serving_priority,
 )
 from hourglass.extensions.schedules.contracts.port import Overview
 from hourglass.reasons import Reason
@@ -31,23 +31,23 @@ class Contract:
     schedules: dict[Address, Overview]
     costly: frozenset[Address] = frozenset()
     asked: list[int] = field(default_factory=list)
-    checked: list[tuple[Address, str]] = field(default_factory=list)
+    verify: list[tuple[Address, str]] = field(default_factory=list)
 
     async def candidates(self) -> Sequence[Address]:
         return list(self.schedules)
 
-    async def stand(self, which: Sequence[Address]) -> Sequence[Overview]:
+    async def read_overviews(self, which: Sequence[Address]) -> Sequence[Overview]:
         self.asked.append(len(which))
         if self.costly & set(which):
             raise RevertedError(Reason.CALL_REFUSED, "unknown")
         return [self.schedules[one] for one in which]
 
     async def is_registered(self, creator: Address, workflow: str) -> bool:
-        self.checked.append((creator, workflow))
+        self.verify.append((creator, workflow))
         return (creator, workflow) == (CREATOR, "service")
 
     def listed(self) -> ScheduleList:
-        return ScheduleList(self.candidates, self.stand, self.is_registered)
+        return ScheduleList(self.candidates, self.read_overviews, self.is_registered)
 
 
 def made(
@@ -61,62 +61,66 @@ def of(*schedules: Overview, costly: Sequence[int] = ()) -> Contract:
 
 
 def test_every_page_of_a_long_list_has_its_turn_and_the_newest_is_always_read() -> None:
-    pages, seen = Pages(), set()
+    pages, seen = PageRotation(), set()
     for _ in range(10):
-        now = pages.next(95 * PAGE + 7, PAGE)
-        assert len(now) == MOST_PAGES
-        assert now[0] == 94 * PAGE + 8
-        seen |= {number for first in now for number in range(first, first + PAGE)}
-    assert set(range(1, 94 * PAGE)) - seen, "not yet"
+        now = pages.next(95 * PAGE_SIZE + 7, PAGE_SIZE)
+        assert len(now) == MAX_PAGES_PER_POLL
+        assert now[0] == 94 * PAGE_SIZE + 8
+        seen |= {number for first in now for number in range(first, first + PAGE_SIZE)}
+    assert set(range(1, 94 * PAGE_SIZE)) - seen, "not yet"
     for _ in range(2):
-        seen |= {number for first in pages.next(95 * PAGE + 7, PAGE) for number in range(first, first + PAGE)}
-    assert set(range(1, 95 * PAGE + 8)) <= seen
-    assert Pages().next(0, PAGE) == []
+        seen |= {
+            number
+            for first in pages.next(95 * PAGE_SIZE + 7, PAGE_SIZE)
+            for number in range(first, first + PAGE_SIZE)
+        }
+    assert set(range(1, 95 * PAGE_SIZE + 8)) <= seen
+    assert PageRotation().next(0, PAGE_SIZE) == []
 
 
 async def test_a_creator_s_own_comes_before_a_thousand_that_only_look_like_it() -> None:
-    false = [made(number, STRANGER, 10**18, STRANGER, f"w{number}") for number in range(1, MOST_KEPT + 200)]
+    false = [made(number, STRANGER, 10**18, STRANGER, f"w{number}") for number in range(1, MAX_TRACKED + 200)]
     own = made(9_999, CREATOR, 1)
     listed = of(*false, own).listed()
     for _ in range(30):
-        found = await listed.look()
-    assert len(found) == MOST_KEPT
-    first = min(found, key=claim)
-    assert (first.schedule, first.is_own) == (own.schedule, True)
+        found = await listed.poll()
+    assert len(found) == MAX_TRACKED
+    first = min(found, key=serving_priority)
+    assert (first.schedule, first.is_creator_owned) == (own.schedule, True)
 
 
 async def test_a_schedule_that_no_endpoint_can_answer_for_hides_no_other() -> None:
-    contract = of(*(made(number, STRANGER, 1) for number in range(1, 3 * PAGE)), costly=(123,))
+    contract = of(*(made(number, STRANGER, 1) for number in range(1, 3 * PAGE_SIZE)), costly=(123,))
     listed = contract.listed()
-    found = await listed.look()
+    found = await listed.poll()
     assert {one.schedule for one in found} == contract.schedules.keys() - contract.costly
     contract.asked.clear()
-    assert await listed.look() == found
+    assert await listed.poll() == found
     assert sum(contract.asked) == len(found), "it is not tried each time"
 
 
 async def test_many_such_schedules_cost_a_limited_number_of_requests() -> None:
     contract = of(*(made(number, STRANGER, 1) for number in range(1, 1_000)), costly=range(1, 1_000, 2))
-    await contract.listed().look()
-    assert len(contract.asked) <= 3 * MOST_REFUSED
+    await contract.listed().poll()
+    assert len(contract.asked) <= 3 * MAX_FAILED_REQUESTS
 
 
 async def test_a_schedule_that_a_reorg_has_removed_is_forgotten() -> None:
     contract = of(made(1, CREATOR, 5), made(2, CREATOR, 5))
     listed = contract.listed()
-    assert len(await listed.look()) == 2
+    assert len(await listed.poll()) == 2
     del contract.schedules[numbered(2)]
     contract.costly = frozenset({numbered(2)})
-    assert [one.schedule for one in await listed.look()] == [numbered(1)]
+    assert [one.schedule for one in await listed.poll()] == [numbered(1)]
 
 
 async def test_a_workflow_that_is_registered_is_asked_about_once() -> None:
     contract = of(made(1, CREATOR, 5), made(2, STRANGER, 5), made(3, STRANGER, 5, STRANGER))
     listed = contract.listed()
     for _ in range(3):
-        found = await listed.look()
-    assert contract.checked.count((CREATOR, "service")) == 1
-    assert contract.checked.count((STRANGER, "service")) == 3, "it may be registered later"
+        found = await listed.poll()
+    assert contract.verify.count((CREATOR, "service")) == 1
+    assert contract.verify.count((STRANGER, "service")) == 3, "it may be registered later"
     assert [one.is_registered for one in found] == [True, True, False]
 
 
@@ -127,7 +131,7 @@ async def test_an_endpoint_that_is_down_is_an_error() -> None:
     contract = of(made(1, CREATOR, 5))
     listed = ScheduleList(contract.candidates, down, contract.is_registered)
     try:
-        await listed.look()
+        await listed.poll()
     except ChainError as error:
         assert error.reason is Reason.CHAIN_UNREACHABLE
     else:

@@ -3,15 +3,15 @@
 from typing import Any
 
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.client import PAGE, EvmSchedules
+from hourglass.extensions.schedules.contracts.client import PAGE_SIZE, EvmSchedules
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
-COUNT, COSTLY = 2 * PAGE + 7, 123
+COUNT, COSTLY = 2 * PAGE_SIZE + 7, 123
 
 
 class Schedules(EvmSchedules):
-    async def _read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+    async def _read_factory(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         if function == "count":
             return (COUNT,)
         first, size = arguments

@@ -5,7 +5,12 @@ from dataclasses import replace
 import pytest
 
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview, Run
-from hourglass.extensions.schedules.contracts.status import LeftOut, PossibleStart, left_out, standing
+from hourglass.extensions.schedules.contracts.status import (
+    MissedOccurrence,
+    PossibleStart,
+    describe_schedule,
+    latest_missed_run,
+)
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 
@@ -55,7 +60,7 @@ LATE = PossibleStart(NOW - 600)
 def test_what_is_in_the_way_is_named_with_its_remedy(
     refusal: str, words: str, cause: Reason, advice: str
 ) -> None:
-    found = standing(HOURLY, NOW, LATE, refusal)
+    found = describe_schedule(HOURLY, NOW, LATE, refusal)
     assert "has not started the occurrence of 2026-09-21 14:03:20 UTC" in found.sentence
     assert words in found.sentence
     assert found.cause is cause
@@ -104,24 +109,40 @@ def test_what_is_in_the_way_is_named_with_its_remedy(
             "lasts until about",
             Reason.SCHEDULE_RUNS_DRY,
         ),
-        (HOURLY, None, LeftOut(SKIPPED), "was still running", Reason.NOT_DUE),
-        (HOURLY, None, LeftOut(MISSED), "13:23:20 UTC were missed: nobody", Reason.SCHEDULE_UNSERVED),
-        (HOURLY, None, LeftOut(MISSED, ""), "could have been started", Reason.SCHEDULE_UNSERVED),
-        (HOURLY, None, LeftOut(MISSED, "DepositTooSmall(9, 1)"), "a start costs", Reason.SCHEDULE_UNPAID),
+        (HOURLY, None, MissedOccurrence(SKIPPED), "was still running", Reason.NOT_DUE),
+        (
+            HOURLY,
+            None,
+            MissedOccurrence(MISSED),
+            "13:23:20 UTC were missed: nobody",
+            Reason.SCHEDULE_UNSERVED,
+        ),
+        (HOURLY, None, MissedOccurrence(MISSED, ""), "could have been started", Reason.SCHEDULE_UNSERVED),
+        (
+            HOURLY,
+            None,
+            MissedOccurrence(MISSED, "DepositTooSmall(9, 1)"),
+            "a start costs",
+            Reason.SCHEDULE_UNPAID,
+        ),
     ],
 )
 def test_what_it_waits_for_is_one_sentence(
-    one: Overview, due: PossibleStart | None, before: LeftOut | None, words: str, cause: Reason | None
+    one: Overview,
+    due: PossibleStart | None,
+    before: MissedOccurrence | None,
+    words: str,
+    cause: Reason | None,
 ) -> None:
-    found = standing(one, NOW, due, before=before)
+    found = describe_schedule(one, NOW, due, before=before)
     assert words in found.sentence
     assert found.cause is cause
     assert bool(found.advice) == (cause is not None)
 
 
 def test_what_was_left_out_is_told_until_something_else_has_started() -> None:
-    assert left_out([STARTED, SKIPPED]) == SKIPPED
-    assert left_out([SKIPPED, MISSED, STARTED]) == MISSED
-    assert left_out([SKIPPED, STARTED]) is None
-    assert left_out([MISSED, STARTED, STARTED]) is None
-    assert left_out([]) is None
+    assert latest_missed_run([STARTED, SKIPPED]) == SKIPPED
+    assert latest_missed_run([SKIPPED, MISSED, STARTED]) == MISSED
+    assert latest_missed_run([SKIPPED, STARTED]) is None
+    assert latest_missed_run([MISSED, STARTED, STARTED]) is None
+    assert latest_missed_run([]) is None

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 import structlog
 
-from aggregator.leader_rotation import Pace, Turns
+from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.port import NO_TRANSACTION, Block
@@ -17,16 +17,16 @@ from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
-    Begun,
+    EventScan,
     EventSchedule,
-    Happened,
     NotStarted,
     Occurrence,
     Overview,
+    StartedExecution,
     StartOccurrence,
 )
-from hourglass.extensions.schedules.jobs.payments import MOST_UNPAID, PaymentWork
-from hourglass.extensions.schedules.jobs.starts import Scheduled, StartWork, drawn_by
+from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
+from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
@@ -74,9 +74,9 @@ class Contract:
     """What the contract knows, and who has called it."""
 
     schedules: list[Overview] = field(default_factory=lambda: [timed()])
-    happen: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
+    emit_events: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
     refusals: dict[Address, NotStarted] = field(default_factory=dict)
-    fails: frozenset[object] = frozenset()
+    failure_rate: frozenset[object] = frozenset()
     """Reads that never succeed: of a kind of schedules, or of the events for one."""
     starts_take_s: float = 0.0
     pays: bool = True
@@ -84,31 +84,35 @@ class Contract:
     calls: list[tuple[Address, Occurrence]] = field(default_factory=list)
     started: list[Occurrence] = field(default_factory=list)
     asked: Counter[Address] = field(default_factory=Counter)
-    shown: tuple[Scheduled, ...] = ()
+    shown: tuple[ScheduleSnapshot, ...] = ()
     """What people see in the end."""
 
-    async def served(self, for_events: bool) -> tuple[Overview, ...]:
-        self._answer(for_events)
+    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
+        self._maybe_fail(for_events)
         return tuple(one for one in self.schedules if one.is_for_events == for_events)
 
-    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+    async def read_overviews(
+        self, which: Sequence[Address], for_events: bool = False
+    ) -> tuple[Overview, ...]:
         self.asked.update(which)
         return tuple(one for one in self.schedules if one.schedule in which)
 
-    async def happened(self, waiting: Sequence[EventSchedule], since: BlockNumber | None) -> Happened:
+    async def scan_events(self, waiting: Sequence[EventSchedule], since: BlockNumber | None) -> EventScan:
         (one,) = waiting
-        self._answer(one.address)
+        self._maybe_fail(one.address)
         self.asked[one.address] += 1
-        return Happened(BlockNumber(2_000), self.happen.get(one.address, ()))
+        return EventScan(BlockNumber(2_000), self.emit_events.get(one.address, ()))
 
-    def _answer(self, question: object) -> None:
-        if question in self.fails:
+    def _maybe_fail(self, question: object) -> None:
+        if question in self.failure_rate:
             raise ChainError(Reason.ENDPOINT_REFUSED, "out of gas")
 
-    async def begun(self, waiting: Sequence[EventSchedule], starter: Address) -> tuple[Begun, ...]:
+    async def started_executions(
+        self, waiting: Sequence[EventSchedule], starter: Address
+    ) -> tuple[StartedExecution, ...]:
         return ()
 
-    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
         return (
             StartOccurrence(begun.schedule, b"pay")
             if self.pays
@@ -138,7 +142,7 @@ class Contract:
 
 
 def aggregator(contract: Contract, me: Address, turn_s: float = NEVER_S, poll_s: float = 1.0) -> StartWork:
-    turns = Turns(me, Pace(turn_s=turn_s), (ME, OTHER))
+    turns = LeaderRotation(me, TimingConfig(turn_s=turn_s), (ME, OTHER))
     payments = PaymentWork(turns=turns, schedules=contract, send=contract.send)
     # None of these events is a result, so the rules read no chain.
     authorization = Authorization(cast("Any", None))
@@ -161,7 +165,7 @@ def work(contract: Contract, *who: Address, turn_s: float = NEVER_S, for_s: floa
             kinds = [kind for worker in workers for kind in (worker, worker.payments)]
             tasks = [group.create_task(kind.run(group)) for kind in kinds]
             await asyncio.sleep(for_s)
-            contract.shown = workers[0].scheduled()
+            contract.shown = workers[0].snapshots()
             for task in tasks:
                 task.cancel()
         return workers
@@ -170,7 +174,7 @@ def work(contract: Contract, *who: Address, turn_s: float = NEVER_S, for_s: floa
 
 
 def first_and_second(occurrence: Occurrence) -> list[Address]:
-    return list(submission_order((ME, OTHER), drawn_by(occurrence), PhaseIndex(0)))
+    return list(submission_order((ME, OTHER), rotation_seed(occurrence), PhaseIndex(0)))
 
 
 AT = Occurrence(SCHEDULE, 1_000)
@@ -238,7 +242,9 @@ def test_what_is_due_later_or_cannot_be_paid_costs_no_request() -> None:
 def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(for_events_fails: bool) -> None:
     waits = for_events(numbered(1))
     contract = Contract(
-        [timed(), waits], {waits.schedule: events(waits.schedule, 1)}, fails=frozenset({for_events_fails})
+        [timed(), waits],
+        {waits.schedule: events(waits.schedule, 1)},
+        failure_rate=frozenset({for_events_fails}),
     )
     work(contract, ME, turn_s=0.0)
     assert [one.event is None for one in contract.started] == [for_events_fails]
@@ -249,7 +255,7 @@ def test_events_that_cannot_be_read_stop_no_other_schedule() -> None:
     ill = [for_events(numbered(1 + number), STRANGER, wei=9) for number in range(MAX_WATCHED - 1)]
     well = for_events(numbered(1_000), STRANGER)
     happen = {one.schedule: events(one.schedule, 1) for one in (*ill, well)}
-    contract = Contract([*ill, well], happen, fails=frozenset(one.schedule for one in ill))
+    contract = Contract([*ill, well], happen, failure_rate=frozenset(one.schedule for one in ill))
     work(contract, ME, turn_s=0.0)
     assert contract.started == list(happen[well.schedule])
 
@@ -289,7 +295,7 @@ def test_a_stranger_whose_starts_fail_on_the_chain_rests_ever_longer_with_all_sc
     contract.send = revert  # type: ignore[method-assign]
     (worker,) = work(contract, ME, turn_s=0.0, for_s=1_000.0)
     assert len(contract.calls) == 8, "after 5, 10, 20 … 320 s"
-    assert list(worker._reverted._of) == [resting]
+    assert list(worker._revert_backoff._by_address) == [resting]
 
 
 def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
@@ -300,7 +306,7 @@ def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
 
     contract.send = lose  # type: ignore[method-assign]
     (worker,) = work(contract, ME, turn_s=0.0)
-    assert worker._reverted._of == {}
+    assert worker._revert_backoff._by_address == {}
     assert all(one.is_started and not one.progress.error for one in worker.starts.all())
 
 
@@ -312,9 +318,9 @@ def test_a_stranger_s_schedule_that_pays_later_owes_for_a_few_starts_at_most() -
     contract = Contract([one], {one.schedule: events(one.schedule, 40)}, pays=False)
     with structlog.testing.capture_logs() as logs:
         work(contract, ME, turn_s=0.0, for_s=300.0)
-    assert len(contract.started) == MOST_UNPAID
+    assert len(contract.started) == MAX_UNPAID_STARTS
     (shown,) = contract.shown
-    assert shown.error == f"StartsUnpaid({MOST_UNPAID})"
+    assert shown.error == f"StartsUnpaid({MAX_UNPAID_STARTS})"
     (told,) = [entry for entry in logs if "has to pay" in entry["event"]]
     assert "Create the schedule again" in told["advice"]
 
