@@ -73,7 +73,7 @@ async def evaluate_condition(
     code: Invocation, chain: Chain, handlers: Handlers, identity: Identity, searched: SearchCache
 ) -> ConditionMet | Rejection:
     """Evaluate the trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
-    view, phase = code.evidence.view, code.evidence.phase
+    view, phase = code.snapshot.view, code.snapshot.phase
     start = attempt_start(chain, view, identity.confirmations)
     from_start = replace(code, read_point=start)
     try:
@@ -92,7 +92,7 @@ async def evaluate_condition(
     confirmed = BlockNumber(view.block - identity.confirmations)
     events = EventSearch(from_start, chain, handlers, identity.deliveries, searched)
     found, value = await events.find(condition, confirmed), _watched_value(code.request, watched)
-    facts = _build_facts(code.request, code.evidence)
+    facts = _build_facts(code.request, code.snapshot)
     check = partial(_contract_accepts, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
     inputs = _ConditionInputs(condition, facts, approvals, value, found)
@@ -100,7 +100,7 @@ async def evaluate_condition(
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
     try:
         if inputs.holds():
-            met = await _select_event(inputs, code.evidence, chain, confirmed)
+            met = await _select_event(inputs, code.snapshot, chain, confirmed)
             if isinstance(met, ConditionMet):
                 return replace(met, held_since=await first_held(condition, found, view, chain))
             return met
@@ -123,7 +123,7 @@ async def reconstruct_condition_met(
 
     Replays use this function because they cannot run `watch` again.
     """
-    view, phase = code.evidence.view, code.evidence.phase
+    view, phase = code.snapshot.view, code.snapshot.phase
     from_start = replace(code, read_point=attempt_start(chain, view, 0))
     condition = decode(phase.trigger_condition, phase.dependencies)
     if isinstance(condition, DecidedByCode):

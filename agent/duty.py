@@ -252,7 +252,7 @@ class Duty:
         verified = await self._verify(request)
         if not isinstance(verified, Verified):
             return verified
-        snapshot = verified.evidence
+        snapshot = verified.snapshot
         if not snapshot.is_speculative:
             # The chain has started the phase, so the certificates played no part and were not verified.
             request = replace(request, certified=None)
@@ -274,7 +274,7 @@ class Duty:
         self, request: PhaseRequest, verified: Verified[ChainSnapshot]
     ) -> Response | Rejection:
         """Wait for the phase's condition if it has one, then run the handler and sign its value."""
-        snapshot = verified.evidence
+        snapshot = verified.snapshot
         view, plan, met = snapshot.view, PLANS[snapshot.view.phase_type], ConditionMet()
         if not plan.observes and (known := self._known_result(snapshot)) is not None:
             return await self._sign(verified, known)
@@ -313,9 +313,9 @@ class Duty:
         signed = await verified.observe(value)
         if isinstance(signed, Rejection):
             return signed
-        if not verified.evidence.is_speculative:
+        if not verified.snapshot.is_speculative:
             self._observation = signed
-        elif signed.inputs_hash == verified.evidence.view.inputs_hash:
+        elif signed.inputs_hash == verified.snapshot.view.inputs_hash:
             self._speculative_observation = signed
         else:
             return Rejection(
@@ -392,10 +392,10 @@ class Duty:
         verified = await self._verify(proposal)
         if not isinstance(verified, Verified):
             return verified
-        result = self._accept(proposal) or await self._proposed_result(proposal, verified.evidence)
+        result = self._accept(proposal) or await self._proposed_result(proposal, verified.snapshot)
         if isinstance(result, Rejection):
             return result
-        return self._check_speculation_base(verified.evidence, result) or await self._sign(verified, result)
+        return self._check_speculation_base(verified.snapshot, result) or await self._sign(verified, result)
 
     async def _proposed_result(
         self, proposal: Proposal | SeriesProposal, snapshot: ChainSnapshot
@@ -455,7 +455,7 @@ class Duty:
             self.io.log_rejection(self.slot, verified)
         if not isinstance(verified, Verified):
             return
-        scope, self._is_stream = scope_of(self.slot, verified.evidence), verified.evidence.phase.is_stream
+        scope, self._is_stream = scope_of(self.slot, verified.snapshot), verified.snapshot.phase.is_stream
         if self._scope != scope:
             self._scope, self._ticks = scope, {}
         if self._is_stream:

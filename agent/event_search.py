@@ -92,7 +92,7 @@ class EventSearch:
             topics = tuple(topic if any(topic) else None for topic in event.topics)
             filtered = event if isinstance(event, FilteredEvent) else None
             filter_index = None if filtered is None else filtered.place
-            search = slot, self.code.evidence.view.started_block, event.emitter, topics, filter_index
+            search = slot, self.code.snapshot.view.started_block, event.emitter, topics, filter_index
             if (log := await self._first_match(search, last, filtered)) is not None:
                 found[event] = log
         for awaited in awaited_deliveries(condition):
@@ -107,7 +107,7 @@ class EventSearch:
     ) -> BlockNumber | None:
         """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
         code = self.code
-        slot, view = code.request.slot, code.evidence.view
+        slot, view = code.request.slot, code.snapshot.view
         if awaited.chain_id is not None:
             delivery_key = view.workflow_id, slot.execution_id, producer_index
             # A remote delivery has no source-chain block that operators agree on, so use the attempt's start block.
@@ -128,7 +128,7 @@ class EventSearch:
 
         The producer is either the phase itself or one of its fallback phases.
         """
-        workflow = await self.chain.workflow(self.code.evidence.view.workflow_id)
+        workflow = await self.chain.workflow(self.code.snapshot.view.workflow_id)
         while (view := await self.chain.phase(self.code.request.slot.execution_id, index)) is not None:
             if view.status is PhaseStatus.COMPLETED:
                 return index, view.started_block
@@ -144,7 +144,7 @@ class EventSearch:
         """Return the first log that matches the search and passes the workflow's event filter, if there is one."""
         _, _, emitter, topics, _ = search
         read = partial(self.chain.logs_matching, emitter, topics)
-        view = self.code.evidence.view
+        view = self.code.snapshot.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
         settled = BlockNumber(last - SETTLED_SPAN.blocks(block_s))
         async for start, logs in read_in_ranges(read, self.cache.next_block(search), last):

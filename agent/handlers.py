@@ -38,18 +38,18 @@ class Invocation:
     """The inputs for one invocation of workflow code."""
 
     request: PhaseRequest
-    evidence: ChainSnapshot
+    snapshot: ChainSnapshot
     operator: Address
     read_point: ReadPoint | None = None
     """The block at which the code reads the chain. None if the code has no chain access."""
     awaited: SeenEvent | None = None
     """The event that satisfied the phase's trigger condition."""
-    count: int = 0
+    stream_count: int = 0
     """The number of certified values that this operator has seen in the stream."""
 
     def to_performer_call(self, timeout_s: float, ends: ChainTime | None = None) -> PerformerCall:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
-        request, snapshot, chain = self.request, self.evidence, None
+        request, snapshot, chain = self.request, self.snapshot, None
         slot, phase, view = request.slot, snapshot.phase, snapshot.view
         if self.read_point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
@@ -90,7 +90,7 @@ class Handlers:
         """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
         `StreamValue`.
         """
-        snapshot, slot = code.evidence, code.request.slot
+        snapshot, slot = code.snapshot, code.request.slot
         view = snapshot.view
         ends = snapshot.schedule.closes(slot.tick) if slot.tick else view.deadline
         # A tick's window closes by block time, not by the local clock.
@@ -104,7 +104,7 @@ class Handlers:
             return value
         tick_value = TickValue.decode(value)
         return encode_stream_observation(
-            tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.count
+            tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.stream_count
         )
 
     async def watch(self, code: Invocation) -> list[bytes] | None:

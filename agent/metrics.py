@@ -80,7 +80,7 @@ class MetricSources(Protocol):
         ...
 
     @property
-    def under_way(self) -> int:
+    def in_flight(self) -> int:
         """The number of messages being handled."""
         ...
 
@@ -122,7 +122,7 @@ class AgentMetrics:
         yield count_by_reason(REFUSALS, node.refusal_counts)
         yield from self._steps.collect()
         yield DUTIES.with_value(len(node.duties))
-        yield IN_FLIGHT.with_value(node.under_way)
+        yield IN_FLIGHT.with_value(node.in_flight)
         sets = node.membership.sets.items()
         yield SET_MEMBERSHIP.with_samples(
             {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}

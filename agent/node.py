@@ -98,7 +98,7 @@ async def run(
         access = agent_access(identity.operator, configured_operator_sets(config))
         dependencies = NodeDependencies(chain, bus, access)
         membership_check = ReadinessCheck("operator sets", node.check_operator_sets, Reason.TABLE_UNAVAILABLE)
-        missed_phases_check = ReadinessCheck("phases", node.io.missed.check_ready, Reason.BUSY)
+        missed_phases_check = ReadinessCheck("phases", node.io.missed_phases.check_ready, Reason.BUSY)
         duplicate_check = ReadinessCheck("bus key", node.other_agents.check_ready, Reason.BUSY)
         readiness = Readiness(
             node.not_ready_reason,
@@ -124,7 +124,7 @@ async def run(
             )
             async with node.journal_heartbeat(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
                 await node.serve_requests(config, ready, port)
-                log.info("agent stops", operator=str(identity.operator), under_way=node.under_way)
+                log.info("agent stops", operator=str(identity.operator), under_way=node.in_flight)
 
 
 class AgentStatus(TypedDict):
@@ -172,7 +172,7 @@ class AgentNode:
     """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
     """The error from the latest journal heartbeat, or None if it succeeded."""
-    under_way: int = 0
+    in_flight: int = 0
     """The number of messages being handled."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
     """Duties whose slot is not confirmed yet. Each is kept only while a task is handling one of its messages."""
@@ -252,11 +252,11 @@ class AgentNode:
             refusals.record(error.reason, error.detail, subject=delivery.subject)
         else:
             if is_expired(message, delivery.backlog_age_s):
-                self.io.missed.record_message(message.slot)
+                self.io.missed_phases.record_message(message.slot)
             elif isinstance(message, AggregatorMessage):
                 self.io.metrics.record_message(message)
                 self.io.spans.start_message(message, delivery.traceparent)
-                self.io.missed.record_message(message.slot)
+                self.io.missed_phases.record_message(message.slot)
                 await self._dispatch(message)
             elif isinstance(message, ReportRequest):
                 self.io.metrics.record_message(message)
@@ -271,7 +271,7 @@ class AgentNode:
 
     async def _dispatch(self, message: AggregatorMessage) -> None:
         """Handle the message in a new task, after waiting for capacity."""
-        while self.under_way >= MAX_IN_FLIGHT:
+        while self.in_flight >= MAX_IN_FLIGHT:
             self._has_capacity.clear()
             await self._has_capacity.wait()
         slot = message.slot
@@ -307,7 +307,7 @@ class AgentNode:
             timer.cancel()
 
     def _start(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
-        self.under_way += 1
+        self.in_flight += 1
         self._task_counts[duty.slot] += 1
         self.group.create_task(self._run_duty_task(duty, work))
 
@@ -321,7 +321,7 @@ class AgentNode:
             )
             self._evict(duty.slot)
         finally:
-            self.under_way -= 1
+            self.in_flight -= 1
             self._task_counts[duty.slot] -= 1
             if not self._task_counts[duty.slot]:
                 del self._task_counts[duty.slot]
@@ -346,7 +346,7 @@ class AgentNode:
     def _begin_tick(self, request: PhaseRequest) -> None:
         """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request ticks."""
         series = self.duties.get(request.slot.at_tick(Tick(0)))
-        if self.under_way < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
+        if self.in_flight < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
             duty = self.duty(request.slot)
             self._start(duty, partial(duty.begin_tick, request))
 
@@ -359,7 +359,7 @@ class AgentNode:
             "chain_id": self.identity.chain_id,
             "state_machine": str(self.identity.state_machine),
             "duties": len(self.duties),
-            "under_way": self.under_way,
+            "under_way": self.in_flight,
             "refused": {reason.code: count for reason, count in self.refusal_counts.items()},
             "changed_files": list(self.connections.handlers.files.changed),
             "operator_sets": self.membership.status(),
@@ -376,7 +376,7 @@ class AgentNode:
             return Reason.STOPPING
         if not self.main_tasks:
             return Reason.STARTING
-        return Reason.BUSY if self.under_way >= MAX_IN_FLIGHT else None
+        return Reason.BUSY if self.in_flight >= MAX_IN_FLIGHT else None
 
     async def identity_with_keys(self) -> Identity:
         """Return the agent's identity with the signer's current public keys."""

@@ -79,7 +79,7 @@ class NodeIO:
     reader: SlotReader = field(init=False)
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
-    missed: MissedPhases = field(init=False)
+    missed_phases: MissedPhases = field(init=False)
     spans: AgentSpans = field(init=False)
     signing: NodeSigning = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
@@ -102,7 +102,7 @@ class NodeIO:
         self.reader = SlotReader(
             self.connections.chain, self.connections.mailbox, is_committed=self.identity.is_committed_to_judge
         )
-        self.missed = MissedPhases(self.connections.chain)
+        self.missed_phases = MissedPhases(self.connections.chain)
         self.spans = AgentSpans(self.identity.operator, self.tracer)
         self._search_cache = SearchCache(self.connections.destination_chains)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
@@ -234,7 +234,7 @@ class NodeIO:
             finally:
                 self._publishing.discard(data)
         self.metrics.record_response(response)
-        self.missed.record_response(response)
+        self.missed_phases.record_response(response)
 
     def log_rejection(self, slot: ObservationSlot, rejection: Rejection) -> None:
         """Count and log a rejection."""

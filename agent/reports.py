@@ -91,4 +91,4 @@ class ReportSigner:
         verified = await verify(request, self.identity, self.io)
         if isinstance(verified, Rejection):
             return verified
-        return await verified.attest(verified.evidence.signable[request.slot.execution_id])
+        return await verified.attest(verified.snapshot.signable[request.slot.execution_id])

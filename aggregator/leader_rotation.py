@@ -182,7 +182,7 @@ class RetryState:
     next_try: float = 0.0
     tries: int = 0
     """Number of rejected attempts."""
-    paid: int = 0
+    paid_failures: int = 0
     """Number of rejected attempts that cost gas."""
     delays: int = 0
     rechecks: int = 0
@@ -196,7 +196,7 @@ class RetryState:
     def reset(self, now: float) -> None:
         """Reset the retry state as if the job had just become due."""
         self.state, self.since, self.next_try, self.error = WorkState.DUE, now, 0.0, ""
-        self.tries = self.paid = self.delays = self.rechecks = 0
+        self.tries = self.paid_failures = self.delays = self.rechecks = 0
 
     def mark_done(self, now: float) -> None:
         """Mark the job as completed, and schedule a recheck in case its event never arrives."""
@@ -210,12 +210,12 @@ class RetryState:
         """Record a rejection, and back off or abandon the job. `is_paid` is True if a mined transaction reverted."""
         waits = self.policy
         self.tries += 1
-        self.paid += is_paid
+        self.paid_failures += is_paid
         self.error = error
         self.next_try = now + backoff_s(self.tries, waits.initial_backoff_s, waits.max_backoff_s)
-        if is_paid and self.paid == waits.max_paid_attempts - 1:
+        if is_paid and self.paid_failures == waits.max_paid_attempts - 1:
             self.next_try = max(self.next_try, now + FINAL_ATTEMPT_DELAY_S)
-        is_exhausted = self.tries >= waits.max_attempts or self.paid >= waits.max_paid_attempts
+        is_exhausted = self.tries >= waits.max_attempts or self.paid_failures >= waits.max_paid_attempts
         self.state = WorkState.GIVEN_UP if is_exhausted else WorkState.FAILING
 
     def record_local_failure(self, now: float, error: str, least_s: float = 0.0) -> None:
@@ -346,7 +346,7 @@ class LeaderRotation:
 class _TrackedPhase:
     """A phase that another aggregator leads."""
 
-    to: Address
+    leader: Address
     """The phase's leader."""
     signed_at: float | None = None
     """The time of the latest operator signature, or None if there has been none."""
@@ -402,7 +402,7 @@ class FailoverTracker:
         tracked = self._phases.get(".".join(phase.split(".")[1:3]))
         if tracked is None:
             return False
-        self._last_active_at[tracked.to] = now
+        self._last_active_at[tracked.leader] = now
         if verb == ATTESTATION_VERB:
             tracked.signed_at = now
         return True

@@ -187,7 +187,7 @@ def _build_node(
         stopping=stopping,
         source=source,
         edges=edges,
-        ahead=speculation,
+        speculation=speculation,
         request_resync=missed_events.emit,
         compare_rounds=None if conflicts is None else conflicts.add,
     )

@@ -86,7 +86,7 @@ class AccountModel:
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         await self._request()
         own = None if call == CallContract(account.address, b"") else call
-        self._authorize(own, plan)
+        self._judge(own, plan)
         tx_hash = TxHash(keccak(repr((call, plan)).encode()))
         if plan.nonce < self.mined:
             if tx_hash in (sent.tx_hash for block in self.blocks for sent, _ in block):
@@ -190,7 +190,7 @@ class AccountModel:
             for sent in self.pool.values()
         )
 
-    def _authorize(self, call: Call | None, plan: TransactionPlan) -> None:
+    def _judge(self, call: Call | None, plan: TransactionPlan) -> None:
         assert plan.max_fee_per_gas_wei <= self.cap_wei, "above the cap"
         assert plan.max_priority_fee_per_gas_wei <= plan.max_fee_per_gas_wei
         assert max_cost_wei(plan) <= self.cap_wei * GAS * 2

@@ -48,7 +48,7 @@ class Cerberus:
 
     secret: SecretKey
     port: int = 0
-    handle_request: Callable[[bytes], bytes] | None = None
+    answer: Callable[[bytes], bytes] | None = None
     holds: bool = False
     """Answers nothing until it is stopped."""
     stopping: threading.Event = field(default_factory=threading.Event)
@@ -66,8 +66,8 @@ class Cerberus:
             context.abort(grpc.StatusCode.INTERNAL, f"cannot open with {request.get(3, b'')!r}\nmore")
         if self.holds:
             self.stopping.wait(HELD_S)
-        if self.handle_request is not None:
-            return self.handle_request(request[2])
+        if self.answer is not None:
+            return self.answer(request[2])
         return response(sign(self.secret, request[2], MCL).to_bytes())
 
     @property

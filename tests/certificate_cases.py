@@ -109,7 +109,7 @@ class Case:
         return certify(self.table, self.message_hash, made, BACKEND)
 
     @property
-    def non_signer_indices(self) -> int:
+    def absent(self) -> int:
         """How many did not sign."""
         return len(self.table.operators) - len(self.signers)
 

@@ -55,13 +55,13 @@ class Shell:
         """Run a command here."""
         return run(*arguments, cwd=self.folder)
 
-    def request(self, *arguments: str, code: int = 0) -> Any:
+    def ask(self, *arguments: str, code: int = 0) -> Any:
         """What a command answers in JSON."""
         finished = self.run(*arguments, "-o", "json")
         assert finished.returncode == code, finished.stdout + finished.stderr
         return json.loads(finished.stdout)
 
-    def translate_error(self, *arguments: str) -> str:
+    def refused(self, *arguments: str) -> str:
         """Why a command would not do it."""
         return refusal(self.run(*arguments))
 

@@ -27,15 +27,15 @@ class Answering:
     """One message on its way through a duty."""
 
     def __init__(self, work: Coroutine[Any, Any, None]) -> None:
-        self._execute = work
+        self._work = work
         self.step: Step | None = None
         """The step that it waits for; None: it is answered."""
-        self.exit_code_fds(None)
+        self.ends(None)
 
-    def exit_code_fds(self, outcome: object) -> None:
+    def ends(self, outcome: object) -> None:
         """What came of the step that it waited for."""
         try:
-            self.step = self._execute.send(outcome)
+            self.step = self._work.send(outcome)
         except StopIteration:
             self.step = None
 
@@ -85,11 +85,11 @@ class Operator:
         self.completed = None
         """What a later phase was built on."""
 
-    def can_receive(self, message: AggregatorMessage) -> Answering:
+    def hears(self, message: AggregatorMessage) -> Answering:
         """Let an aggregator send it a message."""
         return Answering(self.duty.handle(message))
 
-    def rechecks(self, request: Any) -> Answering:
+    def looks(self, request: Any) -> Answering:
         """Let the time come at which it looks at its condition again."""
         return Answering(self.duty.poll_condition(request))
 

@@ -36,7 +36,7 @@ class FaultyEndpoint:
     """No answer at all."""
     swallows: bool = False
     """Takes transactions and forgets them."""
-    max_block_range: int = 0
+    most_blocks: int = 0
     """An eth_getLogs of more is refused, as most endpoints do; 0: none is."""
     oldest: int = 0
     """Earlier blocks have been let go of."""
@@ -57,25 +57,25 @@ class FaultyEndpoint:
     asked: Counter[str] = field(default_factory=Counter)
     """Requests by method."""
     too_wide: int = 0
-    """Requests for more than `max_block_range`."""
+    """Requests for more than `most_blocks`."""
     lately: list[float] = field(default_factory=list)
     """When the requests of the last second came."""
     healed: asyncio.Event = field(default_factory=asyncio.Event)
     """Ends every stall."""
 
-    async def handle_request(self, request: web.Request) -> web.Response:
+    async def answer(self, request: web.Request) -> web.Response:
         try:
             asked = await request.json()
             if not isinstance(asked, list):
-                return await self._count_and_delay(asked)
-            answers = [await self._count_and_delay(one) for one in asked]
+                return await self._answer(asked)
+            answers = [await self._answer(one) for one in asked]
             failed = next((one for one in answers if one.status != HTTPStatus.OK), None)
             return failed or web.json_response([json.loads(one.text or "") for one in answers])
         except aiohttp.ClientError:
             # The node is away, or goes: a gateway says so.
             return web.Response(status=502, text="<html>Bad Gateway</html>")
 
-    async def _count_and_delay(self, asked: dict[str, Any]) -> web.Response:
+    async def _answer(self, asked: dict[str, Any]) -> web.Response:
         self.asked[asked["method"]] += 1
         if self.stalls:
             await self.healed.wait()
@@ -89,36 +89,26 @@ class FaultyEndpoint:
             return web.Response(status=429, text=text, headers={"Retry-After": "1"})
         self.lately.append(now)
         if self.refuses:
-            return self._labels_and_annotations(asked, error={"code": -32005, "message": self.refuses})
-        if (
-            self.max_block_range
-            and asked["method"] == "eth_getLogs"
-            and _blocks(asked) > self.max_block_range
-        ):
+            return self._said(asked, error={"code": -32005, "message": self.refuses})
+        if self.most_blocks and asked["method"] == "eth_getLogs" and _blocks(asked) > self.most_blocks:
             self.too_wide += 1
-            return self._labels_and_annotations(
-                asked, error={"code": -32602, "message": "block range is too wide"}
-            )
+            return self._said(asked, error={"code": -32602, "message": "block range is too wide"})
         if asked["method"] == "eth_getBlockByNumber" and _number(asked) < self.oldest:
-            return self._labels_and_annotations(
-                asked, error={"code": 4444, "message": "pruned history unavailable"}
-            )
+            return self._said(asked, error={"code": 4444, "message": "pruned history unavailable"})
         if (
             self.forgets
             and asked["method"] in ("eth_call", "eth_getBalance")
             and asked["params"][1] != "latest"
         ):
-            return self._labels_and_annotations(
-                asked, error={"code": -32000, "message": "missing trie node 5a1c (path )"}
-            )
+            return self._said(asked, error={"code": -32000, "message": "missing trie node 5a1c (path )"})
         if self.swallows and asked["method"] == "eth_sendRawTransaction":
-            return self._labels_and_annotations(asked, result="0x" + "00" * 32)
+            return self._said(asked, result="0x" + "00" * 32)
         if asked["method"] == "eth_call":
             call, block = asked["params"]
             asked["params"] = [call, self.earlier.pop(call["data"][:10], block)]
         lags = self.lag and not (self.takes_turns and self.asked.total() % 2)
         if lags and (hidden := await self._as_lagging(asked)) is not None:
-            return self._labels_and_annotations(asked, **hidden)
+            return self._said(asked, **hidden)
         text = json.dumps(await self._node(asked))
         for truth, lie in self.lies.items():
             text = text.replace(truth, lie)
@@ -169,7 +159,7 @@ class FaultyEndpoint:
             return answer
 
     @staticmethod
-    def _labels_and_annotations(asked: dict[str, Any], **parts: Any) -> web.Response:
+    def _said(asked: dict[str, Any], **parts: Any) -> web.Response:
         return web.json_response({"jsonrpc": "2.0", "id": asked["id"], **parts})
 
 
@@ -189,7 +179,7 @@ async def faulty_endpoint(node: str) -> AsyncIterator[FaultyEndpoint]:
     async with aiohttp.ClientSession() as session:
         endpoint = FaultyEndpoint(node, session)
         app = web.Application()
-        app.router.add_post("/{path:.*}", endpoint.handle_request)
+        app.router.add_post("/{path:.*}", endpoint.answer)
         runner = web.AppRunner(app, shutdown_timeout=0.1)
         await runner.setup()
         try:

@@ -59,7 +59,7 @@ class SharedChain:
     @asynccontextmanager
     async def as_deployed(self) -> AsyncIterator[tuple[DevelopmentChain, Deployment]]:
         """The chain itself."""
-        anvil, deployed = await self._deployed_folder(self._start())
+        anvil, deployed = await self._there(self._start())
         async with open_rpc(anvil.rpc_url, RPC_TIMEOUT_S) as rpc:
             chain = DevelopmentChain(anvil.rpc_url, anvil.chain_id, anvil.accounts, rpc)
             snapshot = await chain.request("evm_snapshot")
@@ -71,9 +71,9 @@ class SharedChain:
             finally:
                 self._mined += (await _newest(chain)).number - first.number
                 if self._mined > MOST_BLOCKS or not await _gone_back(chain, snapshot, first):
-                    await self._deployed_folder(self._end())
+                    await self._there(self._end())
 
-    async def _deployed_folder(self, work: Coroutine[Any, Any, Any]) -> Any:
+    async def _there(self, work: Coroutine[Any, Any, Any]) -> Any:
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
     async def _start(self) -> tuple[Anvil, Deployment]:

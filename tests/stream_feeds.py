@@ -17,7 +17,7 @@ class FeedChain:
     payload: bytes = b""
     gas: int = 215_000
     failure: ChainError | None = None
-    traffic: list = field(default_factory=list)
+    sent: list = field(default_factory=list)
 
     async def head(self):
         return None
@@ -36,5 +36,5 @@ class FeedChain:
     async def send(self, call, *_):
         if self.failure is not None:
             raise self.failure
-        self.traffic.append(call)
+        self.sent.append(call)
         return SimpleNamespace(gas_used=self.gas)

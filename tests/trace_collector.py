@@ -58,16 +58,16 @@ class Collector:
         known = {one.span_id for one in self.spans} | {""}
         return [one.name for one in self.spans if one.parent_id not in known]
 
-    def log_fields(self, name: str) -> list[Told]:
+    def named(self, name: str) -> list[Told]:
         """Those of one name."""
         return [one for one in self.spans if one.name == name]
 
     async def until(self, name: str, count: int = 1) -> list[Told]:
         """Wait for so many spans of a name. Raises TimeoutError."""
         async with asyncio.timeout(PATIENCE_S):
-            while len(self.log_fields(name)) < count:
+            while len(self.named(name)) < count:
                 await asyncio.sleep(0.02)
-        return self.log_fields(name)
+        return self.named(name)
 
 
 @asynccontextmanager

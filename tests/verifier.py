@@ -45,11 +45,9 @@ class Verifier:
     empty: tuple[object, ...]
     """A certificate as its ABI takes it, with nothing in it."""
 
-    async def verify_tick_signatures(
-        self, encoded: bytes, table: AnyTable, stored: Collection[int] = ()
-    ) -> Outcome:
+    async def verify(self, encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
         """`verifyCertificate` of abi.encode(certificate). `stored`: who was proven absent before."""
-        answer = await self._check_call("verifyCertificate", encoded, table, stored=stored)
+        answer = await self._call("verifyCertificate", encoded, table, stored=stored)
         if isinstance(answer, str):
             return answer
         weights, *_ = self.contract.decode_result("verifyCertificate", answer)
@@ -57,7 +55,7 @@ class Verifier:
 
     async def accepts(self, encoded: bytes, table: AnyTable, thresholds: Sequence[BasisPoints]) -> bool | str:
         """`verifyCertificateProportion`, one threshold for each column."""
-        answer = await self._check_call("verifyCertificateProportion", encoded, table, thresholds)
+        answer = await self._call("verifyCertificateProportion", encoded, table, thresholds)
         if isinstance(answer, str):
             return answer
         accepted, *_ = self.contract.decode_result("verifyCertificateProportion", answer)
@@ -69,7 +67,7 @@ class Verifier:
             function, await self._request(self.contract.call(function, *arguments), table)
         )
 
-    async def _check_call(
+    async def _call(
         self,
         function: str,
         encoded: bytes,

@@ -34,13 +34,13 @@ class Web3Signer:
     """Releases after 26.4.2 can be told not to hash."""
     altered: dict[str, Any] = field(default_factory=dict)
     """Fields of transactions that it changes."""
-    handle_request: Answer | None = None
+    answer: Answer | None = None
     asked: list[str] = field(default_factory=list)
 
     async def take(self, request: web.Request) -> web.StreamResponse:
         self.asked.append(request.path)
-        if self.handle_request is not None:
-            return await self.handle_request(request)
+        if self.answer is not None:
+            return await self.answer(request)
         if request.path == "/":
             return self.json_rpc(await request.json())
         if request.path == "/api/v1/eth1/publicKeys":

@@ -20,7 +20,7 @@ class Pager:
     url: str = ""
     status: int = 200
     """What it answers to those."""
-    record: list[dict[str, Any]] = field(default_factory=list)
+    heard: list[dict[str, Any]] = field(default_factory=list)
     """Every notice that it has taken."""
     refusal_counts: int = 0
     _news: asyncio.Condition = field(default_factory=asyncio.Condition)
@@ -31,7 +31,7 @@ class Pager:
         status = self.status if known else 401
         async with self._news:
             if status == 200:
-                self.record.append(await request.json())
+                self.heard.append(await request.json())
             else:
                 self.refusal_counts += 1
             self._news.notify_all()
@@ -42,11 +42,11 @@ class Pager:
         async with asyncio.timeout(patience_s), self._news:
             await self._news.wait_for(lambda: holds(self))
 
-    def as_data(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
+    def told(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
         """Each time that it heard of this alert: firing or resolved, and the alert."""
         return [
             (one["status"], one)
-            for notice in self.record
+            for notice in self.heard
             for one in notice["alerts"]
             if one["labels"]["alertname"] == alert
         ]

@@ -165,7 +165,7 @@ def journal_contents(
     past: Iterable[PrunedAttempt] = (),
 ) -> JournalContents:
     """Combine a journal's entries with its watermark and last heartbeat for export."""
-    return JournalContents(operator, journal.watermark, journal.alive, entries, observations, past)
+    return JournalContents(operator, journal.watermark, journal.last_heartbeat, entries, observations, past)
 
 
 def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:

@@ -40,7 +40,7 @@ class SlotJournal(Protocol):
         ...
 
     @property
-    def alive(self) -> ChainTime | None:
+    def last_heartbeat(self) -> ChainTime | None:
         """The chain time of the journal's latest heartbeat, or None if unknown."""
         ...
 

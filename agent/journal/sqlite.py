@@ -108,7 +108,7 @@ INSERT INTO times VALUES (NULL, 0);
 class _QueuedWrite:
     """An attestation that is queued for the next commit."""
 
-    wanted: JournalEntry
+    entry: JournalEntry
     recorded: JournalEntry | None = None
     """The entry stored for the slot, set once the commit is done."""
 
@@ -214,7 +214,7 @@ class Journal:
         return self._watermark
 
     @property
-    def alive(self) -> ChainTime | None:
+    def last_heartbeat(self) -> ChainTime | None:
         """The chain time of the journal's latest heartbeat, or None if unknown."""
         return self._last_heartbeat
 
@@ -321,12 +321,12 @@ class Journal:
         stored: dict[Slot, JournalEntry] = {}
         new: list[JournalEntry] = []
         for queued in waiting:
-            slot = queued.wanted.attestation.slot
+            slot = queued.entry.attestation.slot
             if slot not in stored:
                 found = self._entry(slot)
-                stored[slot] = found or queued.wanted
+                stored[slot] = found or queued.entry
                 if found is None:
-                    new.append(queued.wanted)
+                    new.append(queued.entry)
         if new:
             keys = [_key(entry.attestation.slot) for entry in new]
             self._write(
@@ -334,9 +334,9 @@ class Journal:
                 prune_old_ticks("attestations", keys),
             )
         for queued in waiting:
-            queued.recorded = stored[queued.wanted.attestation.slot]
+            queued.recorded = stored[queued.entry.attestation.slot]
             self._queued.remove(queued)
-        return stored[own_write.wanted.attestation.slot]
+        return stored[own_write.entry.attestation.slot]
 
     def record_observation(self, observation: Observation) -> Observation:
         """Record the observation unless the slot already has one, and return the slot's stored observation."""

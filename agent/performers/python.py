@@ -181,7 +181,7 @@ class PythonPerformer:
                 Reason.HANDLER_TIMED_OUT, f"The call timed out after {timeout_s:.0f} s."
             ) from error
         except asyncio.CancelledError:
-            worker.waiting.pop(request_id, None)
+            worker.pending.pop(request_id, None)
             if worker.alive:
                 worker.send({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
             raise
@@ -209,7 +209,7 @@ class PythonPerformer:
 
     async def _cancel(self, worker: PythonProcess, request_id: int) -> None:
         """Cancel one handler call. Kill the worker if it does not confirm the cancellation in time."""
-        worker.waiting.pop(request_id, None)
+        worker.pending.pop(request_id, None)
         confirmed = worker.request({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
         try:
             async with asyncio.timeout(CANCEL_TIMEOUT_S):
@@ -242,8 +242,8 @@ class PythonPerformer:
             self._tasks.create_task(self._drain(old))
 
     async def _drain(self, worker: PythonProcess) -> None:
-        while worker.waiting:
-            await asyncio.wait([*worker.waiting.values()])
+        while worker.pending:
+            await asyncio.wait([*worker.pending.values()])
         worker.kill()
         self._draining.discard(worker)
 

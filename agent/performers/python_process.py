@@ -40,10 +40,10 @@ class PythonProcess:
 
     process: asyncio.subprocess.Process
     requests: asyncio.StreamWriter
-    answers: asyncio.StreamReader
+    responses: asyncio.StreamReader
     responses_transport: asyncio.ReadTransport
     output: asyncio.Task[None]
-    waiting: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
+    pending: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
     alive: bool = True
     """False once the response pipe has closed, which can happen before the process is reaped."""
     kill_reason: str = ""
@@ -64,7 +64,7 @@ class PythonProcess:
 
     def request(self, request: Message) -> asyncio.Future[Message]:
         """Send a request and return a future for its response."""
-        future = self.waiting[request["id"]] = asyncio.get_running_loop().create_future()
+        future = self.pending[request["id"]] = asyncio.get_running_loop().create_future()
         self.send(request)
         return future
 
@@ -78,7 +78,7 @@ class PythonProcess:
         """Return the worker's next message, or None once the pipe has closed."""
         while (message := next(self._unpacker, None)) is None:
             try:
-                data = await self.answers.read(READ_BYTES)
+                data = await self.responses.read(READ_BYTES)
             except ConnectionError:
                 return None
             if not data:
@@ -92,7 +92,7 @@ class PythonProcess:
             if "read" in message:
                 self._begin_read(message)
                 continue
-            future = self.waiting.pop(message["id"], None)
+            future = self.pending.pop(message["id"], None)
             if future is not None and not future.done():
                 future.set_result(message)
         self.alive = False
@@ -100,10 +100,10 @@ class PythonProcess:
             async with asyncio.timeout(STACK_DUMP_WAIT_S):
                 await self.process.wait()
         exit_reason = self.kill_reason or describe_exit(self.process.returncode)
-        for future in self.waiting.values():
+        for future in self.pending.values():
             if not future.done():
                 future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, exit_reason))
-        self.waiting.clear()
+        self.pending.clear()
         await self.close()
 
     @contextmanager

@@ -169,8 +169,8 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
 def _require_reads(context: Context) -> None:
     """Re-raise a failed chain read that the code caught. Continuing without it would diverge from other operators."""
     if isinstance(context, SpeculativeContext):
-        if context.wanted:
-            raise context.wanted[0]
+        if context.denied_reads:
+            raise context.denied_reads[0]
     elif context.reader is not None and context.reader.failures:
         raise context.reader.failures[0]
 

@@ -56,7 +56,7 @@ async def _check_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) 
     checks: tuple[Callable[[], Awaitable[None]], ...] = (
         partial(node.other_agents.poll, partial(node.count_subscribers, config)),
         look_at_own_tables,
-        partial(node.io.missed.poll, sets),
+        partial(node.io.missed_phases.poll, sets),
     )
     repeated = LogRateLimiter()
     while True:

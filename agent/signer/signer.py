@@ -127,7 +127,7 @@ class Signer:
         Attempts that started up to chain time `now` then get no new attestations; journaled attestations are still
         resent. Raises SignerError(JOURNAL_UNAVAILABLE).
         """
-        watermark = watermark_at_start(self.journal.alive, now, trusted_s)
+        watermark = watermark_at_start(self.journal.last_heartbeat, now, trusted_s)
         self.journal.record_time(now, watermark or ChainTime(0))
         return watermark is not None
 

@@ -128,7 +128,7 @@ class PipelineIO(Protocol):
 class Verified(Generic[E]):
     """A capability to sign in one slot, issued by `verify`. Only this package can create its unsigned values."""
 
-    evidence: E
+    snapshot: E
     """The chain state against which the message was verified."""
     _signing: SigningIO
     _attestation: UnsignedAttestation | None = None

@@ -234,10 +234,10 @@ class PhaseSession:
     def _on_conflict(self, operator: Address, tick: Tick) -> None:
         if tick in self.collections:
             self.collections[tick].double_signers.add(operator)
-        elif self.tick_tracker is not None and tick in self.tick_tracker.answers:
-            answers = self.tick_tracker.answers[tick]
+        elif self.tick_tracker is not None and tick in self.tick_tracker.responses:
+            answers = self.tick_tracker.responses[tick]
             objections = {**answers.rejections, operator: Reason.CONFLICTING}
-            self.tick_tracker.answers[tick] = replace(answers, rejections=objections)
+            self.tick_tracker.responses[tick] = replace(answers, rejections=objections)
 
     def _advance_tick_clock(self, tick_time: float, now: float) -> None:
         self._tick_time = max(self._tick_time, tick_time, self._chain_time)
@@ -395,7 +395,7 @@ class PhaseSession:
         del self.collections[tick]
         self._recovered_ticks.discard(tick)
         if self.tick_tracker is not None and responses is not None:
-            self.tick_tracker.answers[tick] = responses
+            self.tick_tracker.responses[tick] = responses
 
     def _submit(self, decision: Decision, now: float) -> Effects:
         if self._submit_at is None:
@@ -465,7 +465,7 @@ class PhaseSession:
         """Return the responses received while a tick was open, or None if this node was not collecting them then."""
         if tick in self.collections and tick not in self._recovered_ticks:
             return summarize_responses(self.collections[tick])
-        return None if self.tick_tracker is None else self.tick_tracker.answers.get(tick)
+        return None if self.tick_tracker is None else self.tick_tracker.responses.get(tick)
 
     def signers(self) -> frozenset[Address]:
         """Return the signers of the decided result, including late ones. Before quorum, return all signers."""

@@ -59,7 +59,7 @@ class TickTracker:
     certified: dict[Tick, CertifiedTick] = field(default_factory=dict)
     abandoned: set[Tick] = field(default_factory=set)
     """Ticks that ended without a quorum. The series records them as missed."""
-    answers: dict[Tick, TickResponses] = field(default_factory=dict)
+    responses: dict[Tick, TickResponses] = field(default_factory=dict)
     """The responses to finished ticks, except ticks that ended before this node requested them."""
     _values: dict[Tick, CertifiedValue] = field(default_factory=dict)
 
@@ -118,7 +118,7 @@ class TickTracker:
         """Prune a stream's history to its recent ticks and latest value. Other phases keep every tick."""
         first = self._first_kept(self.schedule.tick_at(now))
         newest = max(self.certified, default=Tick(0))
-        for known in (self.certified, self._values, self.answers):
+        for known in (self.certified, self._values, self.responses):
             for tick in [tick for tick in known if tick < first and tick != newest]:
                 del known[tick]
         self.abandoned = {tick for tick in self.abandoned if tick >= first}

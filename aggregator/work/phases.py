@@ -95,7 +95,7 @@ class PhaseWork(Work[OpenAttempt]):
 
     source: WorkSource
     edges: SessionDependencies
-    ahead: SpeculativeExecutor | None = None
+    speculation: SpeculativeExecutor | None = None
     """The speculative executor, which runs phases before they start on-chain."""
     request_resync: Callable[[], None] = lambda: None
     """Callback that rereads the chain's history when events appear to be missing."""
@@ -152,8 +152,8 @@ class PhaseWork(Work[OpenAttempt]):
             log.warning("an endpoint has told a false time", kind=self.name, told=before, now=now)
             self._restart_sessions(self.attempts.values())
         self.chain_time = now
-        if self.ahead is not None:
-            self.ahead.block_at = self.now
+        if self.speculation is not None:
+            self.speculation.block_at = self.now
         self.turns.set_block_time(head.block_s)
         self.edges.changes.notify()
         if now != before:
@@ -204,7 +204,7 @@ class PhaseWork(Work[OpenAttempt]):
 
         Signatures that are still valid are not lost: operators repeat them from their journals.
         """
-        assert self.ahead is not None
+        assert self.speculation is not None
         execution_id, stale = failed.work.slot.execution_id, [failed.work.slot.phase_index]
         failed.is_discarded = True
         # A phase is opened after its dependencies, so one pass finds all descendants.
@@ -217,7 +217,7 @@ class PhaseWork(Work[OpenAttempt]):
                 del self.attempts[slot]
                 attempt.end()
         for index in stale:
-            self.ahead.discard(execution_id, index)
+            self.speculation.discard(execution_id, index)
         log.info("discarded speculative phases", execution=execution_id.hex(), phases=stale)
 
     def open_speculative(self, terms: AttemptContext) -> None:
@@ -327,8 +327,8 @@ class PhaseWork(Work[OpenAttempt]):
             if following is not None:
                 self.open_speculative(replace(terms, speculative_round=following))
                 return
-        if self.ahead is not None:
-            self.ahead.on_session_failed(
+        if self.speculation is not None:
+            self.speculation.on_session_failed(
                 terms, attempt.driver is not None and attempt.driver.session.is_speculation_unsupported
             )
 

@@ -85,7 +85,7 @@ class SpeculativeExecution:
     """Certified results that are not mined yet, in certification order."""
     running_phases: set[PhaseIndex] = field(default_factory=set)
     """The phases that operators are executing speculatively."""
-    next: SubmissionBatch | None = None
+    next_batch: SubmissionBatch | None = None
 
     @property
     def certificates(self) -> tuple[PhaseCertificate, ...]:
@@ -178,7 +178,7 @@ class SpeculativeExecutor:
         """Hold the certificate until the execution has no running speculative phase, or the next block is near."""
         loop, pace = asyncio.get_running_loop(), self.source.turns.pace
         is_first = len(speculative.certified) == 1
-        batch = speculative.next = speculative.next or SubmissionBatch(
+        batch = speculative.next_batch = speculative.next_batch or SubmissionBatch(
             call.is_contested if is_first else True
         )
         until = self.block_at + BATCH_WINDOW_FRACTION * pace.block_s
@@ -194,9 +194,9 @@ class SpeculativeExecutor:
         return batch
 
     def _release_batch(self, speculative: SpeculativeExecution) -> None:
-        if speculative.next is not None:
-            speculative.next.released.set()
-            speculative.next = None
+        if speculative.next_batch is not None:
+            speculative.next_batch.released.set()
+            speculative.next_batch = None
 
     # ── Forecasting ───────────────────────────────────────────────────────────────────────────────────────
 

@@ -131,7 +131,7 @@ class BusMessages:
     """All messages that the bus retains about one attempt, including its ticks."""
 
     attempt: PhaseAttempt
-    said: Record
+    messages: Record
     lost_until: float
     """The Unix time up to which the bus may have lost messages."""
 
@@ -143,20 +143,20 @@ class BusMessages:
     @property
     def asked_at(self) -> float | None:
         """Unix time of the first request to the operators, or None if the bus has no request."""
-        requests = (at for message, at in self.said.items() if isinstance(message, PhaseRequest))
+        requests = (at for message, at in self.messages.items() if isinstance(message, PhaseRequest))
         first = min(requests, default=None)
         return None if first is None else first / SECOND_MS
 
     def for_attempt(self, attempt: PhaseAttempt) -> "BusMessages":
         """Return only the messages for `attempt`, which is either the whole phase attempt or one of its ticks."""
         messages = {
-            message: at for message, at in self.said.items() if tick_of(message.slot) == attempt.slot.tick
+            message: at for message, at in self.messages.items() if tick_of(message.slot) == attempt.slot.tick
         }
         return BusMessages(attempt, messages, self.lost_until)
 
     def answers(self, entropy: Entropy) -> Answers:
         """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""
-        attempt, messages = self.attempt, self.said
+        attempt, messages = self.attempt, self.messages
         end_ms = (attempt.deadline + 1) * SECOND_MS
         proven = verify_attestations(attempt, messages, entropy)
         in_time = {message: at for message, at in messages.items() if at < end_ms}
@@ -204,7 +204,7 @@ class BusMessages:
         attempt_key = (attempt.table.operator_set, attempt.inputs.hash)
         return {
             attestation.operator: Problem(Reason.INVALID_SIGNATURE.code, Source.BUS, at=at / SECOND_MS)
-            for attestation, at in self.said.items()
+            for attestation, at in self.messages.items()
             if isinstance(attestation, Attestation)
             and attestation.operator not in valid_signers
             and attempt.table.index_of(attestation.operator) is not None
@@ -219,13 +219,13 @@ class BusMessages:
     def _refusals(self) -> dict[Address, Problem]:
         """Return each operator's latest informative refusal as a problem."""
         problems: dict[Address, Problem] = {}
-        refusals = [message for message in self.said if isinstance(message, Refusal)]
-        was_speculative = any(map(is_speculative, self.said))
-        for message in sorted(refusals, key=self.said.__getitem__):
+        refusals = [message for message in self.messages if isinstance(message, Refusal)]
+        was_speculative = any(map(is_speculative, self.messages))
+        for message in sorted(refusals, key=self.messages.__getitem__):
             reason = reason_by_code(message.reason_code)
             is_unable = was_speculative and reason in CANNOT_SPECULATE_REASONS
             code = Reason.NOT_AHEAD.code if is_unable else message.reason_code
-            problem = Problem(code, Source.BUS, message.detail, self.said[message] / SECOND_MS)
+            problem = Problem(code, Source.BUS, message.detail, self.messages[message] / SECOND_MS)
             previous = problems.get(message.operator)
             if previous is None or is_more_informative(problem.reason, previous.reason):
                 problems[message.operator] = problem

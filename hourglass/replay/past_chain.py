@@ -35,14 +35,14 @@ class PastChain:
         The recording has timestamps but no block numbers, so the blocks are looked up. Raises `ChainError` or
         `HandlerError`.
         """
-        evidence, phase = code.evidence, code.evidence.phase
+        evidence, phase = code.snapshot, code.snapshot.phase
         began, ended = await self._block_at(evidence.view.started_at), await self._block_at(ended_at)
         view = replace(evidence.view, started_block=began.block, block=ended.block, as_of=ended.time)
         past_evidence, met = replace(evidence, view=view), ConditionMet()
         if PLANS[phase.phase_type].gated and phase.options.trigger_mode is TriggerMode.OPERATORS:
             identity = replace(me, deliveries=self.deliveries)
             met = await reconstruct_condition_met(
-                replace(code, evidence=past_evidence), self.chain, handlers, identity
+                replace(code, snapshot=past_evidence), self.chain, handlers, identity
             )
         point = await read_point_of(code.request.slot, past_evidence, self.chain, met.held_since, 0)
         return replace(code, read_point=point, awaited=met.awaited)

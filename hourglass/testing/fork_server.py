@@ -85,7 +85,7 @@ class NodeLaunch:
 class ForkServer:
     """Forks nodes, and reports their exit codes."""
 
-    asked: socket.socket
+    request_socket: socket.socket
     wakeup_socket: socket.socket
     """A socket that becomes readable when a child process exits."""
     exit_code_fds: dict[int, int] = field(default_factory=dict)
@@ -94,21 +94,21 @@ class ForkServer:
     def serve(self) -> None:
         """Serve requests until the socket closes."""
         with selectors.DefaultSelector() as selector:
-            selector.register(self.asked, selectors.EVENT_READ)
+            selector.register(self.request_socket, selectors.EVENT_READ)
             selector.register(self.wakeup_socket, selectors.EVENT_READ)
             while True:
                 ready = {key.fileobj for key, _ in selector.select()}
                 if self.wakeup_socket in ready:
                     self.wakeup_socket.recv(CHUNK_BYTES)
-                if self.asked in ready and not self._handle_request():
+                if self.request_socket in ready and not self._handle_request():
                     return
                 self._report_exit_codes()
 
     def _handle_request(self) -> bool:
         """Handle one fork request. Return False if the socket has closed."""
-        line, descriptors, _, _ = socket.recv_fds(self.asked, CHUNK_BYTES, DESCRIPTORS)
+        line, descriptors, _, _ = socket.recv_fds(self.request_socket, CHUNK_BYTES, DESCRIPTORS)
         while line and not line.endswith(b"\n"):
-            line += self.asked.recv(CHUNK_BYTES)
+            line += self.request_socket.recv(CHUNK_BYTES)
         if not line:
             return False
         output, log, end = descriptors
@@ -117,12 +117,12 @@ class ForkServer:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             for descriptor in (end, *self.exit_code_fds.values()):
                 os.close(descriptor)
-            self.asked.close()
+            self.request_socket.close()
             _run_node(NodeLaunch(**json.loads(line)), output, log)
         os.close(output)
         os.close(log)
         self.exit_code_fds[pid] = end
-        self.asked.sendall(b"%d\n" % pid)
+        self.request_socket.sendall(b"%d\n" % pid)
         return True
 
     def _report_exit_codes(self) -> None:

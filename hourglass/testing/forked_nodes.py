@@ -23,7 +23,7 @@ class _ForkServerClient:
     """Client for the fork server subprocess. Each process runs at most one fork server."""
 
     process: subprocess.Popen[bytes]
-    asked: socket.socket
+    request_socket: socket.socket
 
     @classmethod
     def start(cls) -> "_ForkServerClient":
@@ -45,15 +45,15 @@ class _ForkServerClient:
 
     def stop(self) -> None:
         """Stop the fork server. Nodes that were already forked keep running until the current process exits."""
-        self.asked.close()
+        self.request_socket.close()
         self.process.wait()
 
     def fork(self, launch: NodeLaunch, descriptors: list[int]) -> int:
         """Fork a node and return its process ID. Blocks for up to a second while the fork server starts. Raises
         OSError.
         """
-        socket.send_fds(self.asked, [launch.to_json_line()], descriptors)
-        response = self.asked.recv(32)
+        socket.send_fds(self.request_socket, [launch.to_json_line()], descriptors)
+        response = self.request_socket.recv(32)
         if not response:
             raise ChildProcessError(f"the fork server exited with code {self.process.wait()}")
         return int(response)

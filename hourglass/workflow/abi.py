@@ -185,21 +185,21 @@ def _skip_spaces(text: str, offset: int) -> int:
 class _BudgetedData(bytes):
     """Encoded data with a read budget, which bounds the work caused by offsets that point to the same bytes."""
 
-    left: int
+    remaining_bytes: int
     """The remaining read budget in bytes."""
 
     @classmethod
     def limited(cls, data: bytes, left: int) -> "_BudgetedData":
         encoded = cls(data)
-        encoded.left = left
+        encoded.remaining_bytes = left
         return encoded
 
     def consume(self, end: int, size: int) -> None:
         """Charge `size` bytes to the budget. Raises ValueError if `end` is out of bounds or the budget is exceeded."""
         if end > len(self):
             raise ValueError("the data is incomplete")
-        self.left -= size
-        if self.left < 0:
+        self.remaining_bytes -= size
+        if self.remaining_bytes < 0:
             raise ValueError("the data's offsets share too many bytes")
 
 

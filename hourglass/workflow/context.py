@@ -207,7 +207,7 @@ class SpeculativeContext(Context):
     if it caught the error.
     """
 
-    wanted: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
+    denied_reads: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
     """The errors raised for the handler's attempts to read `chain` or `deadline`."""
 
     def __getattribute__(self, name: str) -> Any:
@@ -220,8 +220,8 @@ class SpeculativeContext(Context):
         return ()
 
     def _deny_read(self, name: str) -> None:
-        self.wanted.append(ChainReadError(Reason.NOT_AHEAD, f"The handler reads `ctx.{name}`."))
-        raise self.wanted[-1]
+        self.denied_reads.append(ChainReadError(Reason.NOT_AHEAD, f"The handler reads `ctx.{name}`."))
+        raise self.denied_reads[-1]
 
 
 def _is_same_phase(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:

@@ -283,7 +283,7 @@ def _warn_unmarked_events(phase: Phase[Any]) -> Iterator[str]:
     leaves = leaves_of(phase.when.condition) if isinstance(phase.when, FixedCondition) else ()
     for leaf in leaves:
         if isinstance(leaf, FilteredEvent) and not event(leaf.signature).has_known_indexing:
-            yield f"`{leaf.signature}` {INDEXED.why}: {INDEXED.remedy}."
+            yield f"`{leaf.signature}` {INDEXED.explanation}: {INDEXED.remedy}."
 
 
 def _warn_reducer_type(phase: Phase[Any]) -> Iterator[str]:

@@ -58,27 +58,27 @@ class Network:
     chain: EvmChain
     sender: TransactionSender
     keys: dict[Address, SecretKey]
-    deployed_address: Deployment
+    deployed: Deployment
 
     async def send(self, call: Call) -> Receipt:
         """As an aggregator or a command does it."""
         return await self.sender.send(call)
 
-    async def register_workflow(self) -> WorkflowId:
+    async def registered(self) -> WorkflowId:
         """A workflow of one phase."""
         (logged,) = (await self.send(RegisterWorkflow(ONE_PHASE))).events
         assert isinstance(logged.event, WorkflowRegistered)
         return logged.event.workflow_id
 
-    async def register_and_execute(self) -> ExecutionId:
+    async def started(self) -> ExecutionId:
         """An execution of one phase."""
-        event = (await self.send(ExecuteWorkflow(await self.register_workflow(), b""))).events[0].event
+        event = (await self.send(ExecuteWorkflow(await self.registered(), b""))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
         return event.execution_id
 
     async def submission(self, result: bytes, absent: int) -> SubmitPhaseResult:
         """A valid certificate for a new execution, without the last operators."""
-        execution = await self.register_and_execute()
+        execution = await self.started()
         view = await self.chain.phase(execution, ONLY)
         assert view is not None
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)

@@ -83,13 +83,7 @@ async def test_aggregator_updates_a_stream_feed(
             chain.chain_id, chain.state_machine, me, "ticker", FIRST, b"", table.operator_set
         )
         stream = chain.chain_id, str(chain.state_machine), str(me), keccak(b"ticker"), FIRST, keccak(b"")
-        quorum = (
-            (str(opened.deployed_address.avs), SET),
-            str(opened.deployed_address.operator_table),
-            False,
-            THRESHOLD,
-            3_600,
-        )
+        quorum = (str(opened.deployed.avs), SET), str(opened.deployed.operator_table), False, THRESHOLD, 3_600
         terms = (*stream, *quorum), 1, 600, 2, bytes(32), "ETH / USD", (1, 86_400)
         feed, gas = await deploy(opened, "StreamFeedWithLimits", *terms), []
 
@@ -136,7 +130,7 @@ async def test_report_reaches_a_price_feed(
     """One chain stands for both. Its verifier learns of the absent operators only from the reports."""
     on_fork(fork)
     async with equal_stakes(network, operators) as opened:
-        chain, deployed, me = opened.chain, opened.deployed_address, opened.sender.account.address
+        chain, deployed, me = opened.chain, opened.deployed, opened.sender.account.address
         reports = await deploy(opened, "Reports", str(chain.state_machine), str(deployed.deliveries))
         trusted = chain.chain_id, str(reports), str(deployed.operator_table), False, (str(deployed.avs), SET)
         remote = EvmRemoteDeliveries(chain, await deploy(opened, "RemoteDeliveries", *trusted, THRESHOLD))

@@ -78,8 +78,8 @@ def hosts(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ho
 @pytest.fixture
 async def driver(hosts: Hosts) -> AsyncIterator[NetworkDriver]:
     """A hand in it, from this machine."""
-    assert hosts.raw_value is not None
-    deployment = hosts.raw_value.deployment
+    assert hosts.written is not None
+    deployment = hosts.written.deployment
     settings = {
         "chain": {
             "rpc_url": hosts.url("chain", CHAIN_PORT),
@@ -87,7 +87,7 @@ async def driver(hosts: Hosts) -> AsyncIterator[NetworkDriver]:
             "state_machine": str(deployment.state_machine),
         },
         "aggregators": [hosts.url(name, API_PORT) for name in AGGREGATORS],
-        "names": {str(address): name for name, address in hosts.raw_value.operators.items()},
+        "names": {str(address): name for name, address in hosts.written.operators.items()},
     }
     config = NetworkConfig.model_validate(settings)
     async with EvmChain.connect(config.chain) as chain:

@@ -56,7 +56,7 @@ class Hosts:
     folder: Path
     network: Network
     containers: dict[str, DockerContainer] = field(default_factory=dict)
-    raw_value: RemoteNetwork | None = None
+    written: RemoteNetwork | None = None
 
     @classmethod
     @contextmanager
@@ -101,7 +101,7 @@ class Hosts:
             environment={"PRICE_FEED_URL": f"http://feed:{FEED_PORT}/{{name}}"},
             leaves={Server((SITE,), name=SITE): AT_THE_SITE},
         )
-        self.raw_value = asyncio.run(self._write(plan))
+        self.written = asyncio.run(self._write(plan))
         if os.geteuid() == 0:
             chown_recursively(self.folder, NODE_USER)
 
@@ -198,9 +198,9 @@ class Hosts:
         """Wait for what every release says. Raises TimeoutError with the last words of one that does not."""
         until = time.monotonic() + READY_S
         for name in names:
-            while "\nready" not in f"\n{self._labels_and_annotations(name)}":
+            while "\nready" not in f"\n{self._said(name)}":
                 if time.monotonic() > until:
-                    raise TimeoutError(f"{name} does not come up:\n{self._labels_and_annotations(name)}")
+                    raise TimeoutError(f"{name} does not come up:\n{self._said(name)}")
                 time.sleep(0.5)
 
     def wait_until_healthy(self, server: str) -> None:
@@ -209,7 +209,7 @@ class Hosts:
         probe = ("python3", "-IS", "/opt/hourglass/probe.py", f"http://127.0.0.1:{MONITOR_PORT}/healthz")
         while self.run_in(server, *probe)[0]:
             if time.monotonic() > until:
-                raise TimeoutError(f"{server} is not healthy:\n{self._labels_and_annotations(server)}")
+                raise TimeoutError(f"{server} is not healthy:\n{self._said(server)}")
             time.sleep(0.2)
 
     def complaint(self, name: str) -> str | None:
@@ -247,9 +247,9 @@ class Hosts:
 
     def logs(self) -> dict[str, str]:
         """What every node has said lately."""
-        return {name: self._labels_and_annotations(name) for name in self.containers}
+        return {name: self._said(name) for name in self.containers}
 
-    def _labels_and_annotations(self, name: str) -> str:
+    def _said(self, name: str) -> str:
         said: bytes = self.host(name).logs(tail=40)
         return said.decode("utf-8", "replace")
 

@@ -91,17 +91,17 @@ class SlowLink:
         number, hook = struct.unpack(">4s2xB", packet[PACKET_HEADER])
         lost = random.random() < self.loss
         if lost or hook == LEAVING:
-            self._classify_results(number, DROP)
+            self._decide(number, DROP)
         if not lost and hook == LEAVING:
             self._later(self._send, packet[PAYLOAD])
         elif not lost:
-            self._later(self._classify_results, number, ACCEPT)
+            self._later(self._decide, number, ACCEPT)
 
     def _later(self, act: Callable[..., None], *arguments: Any) -> None:
         held_ms = random.uniform(self.delay_ms - self.jitter_ms, self.delay_ms + self.jitter_ms)
         asyncio.get_running_loop().call_later(held_ms / 1_000, act, *arguments)
 
-    def _classify_results(self, number: bytes, verdict: int) -> None:
+    def _decide(self, number: bytes, verdict: int) -> None:
         self.queue.send(message(VERDICT, VERDICT_HEADER, struct.pack(">I4s", verdict, number)))
 
     def _send(self, packet: bytes) -> None:

@@ -127,9 +127,9 @@ async def test_links_may_be_slow_and_lose_packets(
 
 
 async def test_a_stranger_is_not_let_in_and_an_operator_speaks_for_itself_alone(hosts: Hosts) -> None:
-    assert hosts.raw_value is not None
-    me, other = (hosts.raw_value.operators[name].hex() for name in ("operator-1", "operator-2"))
-    avs = hosts.raw_value.deployment.avs.hex()
+    assert hosts.written is not None
+    me, other = (hosts.written.operators[name].hex() for name in ("operator-1", "operator-2"))
+    avs = hosts.written.deployment.avs.hex()
     subject = f"attest.{avs}-1.{'00' * 32}.0"
     key = "/etc/hourglass/bus.nk"
     for said, outcome in (

@@ -76,7 +76,7 @@ class Place:
 
 @dataclass
 class Run:
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     spec: str
     places: list[Place] = field(default_factory=list)
     proofs: list[StreamProof] = field(default_factory=list)
@@ -84,7 +84,7 @@ class Run:
     amiss: list[str] = field(default_factory=list)
 
     async def command(self, *arguments: str) -> dict:
-        network = self.play_story.network
+        network = self.play.network
         named = "--network", str(network.network_file), "-o", "json"
         finished = await asyncio.to_thread(run, *arguments, *named, cwd=network.folder)
         assert finished.returncode == 0, finished.stderr
@@ -102,20 +102,20 @@ class Run:
         self.executions.append(ExecutionId(bytes.fromhex(started["execution"][2:])))
 
     async def follow(self, group: asyncio.TaskGroup) -> None:
-        chain, ticker = self.play_story.config.chain, load_workflow(self.spec)
+        chain, ticker = self.play.config.chain, load_workflow(self.spec)
         async with Client(
-            chain.rpc_url, chain.state_machine, aggregators=self.play_story.config.aggregators
+            chain.rpc_url, chain.state_machine, aggregators=self.play.config.aggregators
         ) as client:
-            values = client.stream(ticker, ticker.phases[0], creator=str(self.play_story.admin.address))
+            values = client.stream(ticker, ticker.phases[0], creator=str(self.play.admin.address))
             async with aclosing(values) as streamed:
                 async for one in streamed:
                     self.proofs.append(StreamProof.decode(one.proof))
                     if abs(one.value - 1_000 * time.time()) > TRUE_WITHIN_MS:
                         self.amiss.append(f"the value of {one.time} is {one.value}")
                     for place in self.places:
-                        group.create_task(self.verify_tick_signatures(place, self.proofs[-1]))
+                        group.create_task(self.verify(place, self.proofs[-1]))
 
-    async def verify_tick_signatures(self, place: Place, proof: StreamProof) -> None:
+    async def verify(self, place: Place, proof: StreamProof) -> None:
         try:
             await place.chain.call_at(
                 place.judge, build_update_call(place.judge, proof).data, await place.chain.head()
@@ -130,11 +130,11 @@ class Run:
 
     async def new_table(self) -> None:
         """A new table, with one reference timestamp on both chains, as EigenLayer's transporter brings it."""
-        network = self.play_story.network
+        network = self.play.network
         first, second, deployment = network.anvil, network.second.anvil, network.deployment
         data = load_contract("OperatorTable").call("publishTable", (str(deployment.avs), 1))
         call = {
-            "from": str(self.play_story.admin.address),
+            "from": str(self.play.admin.address),
             "to": str(deployment.operator_table),
             "data": "0x" + data.hex(),
         }
@@ -160,7 +160,7 @@ class Run:
         )
         return f"{len(self.proofs)} values, {sum(self.missed)} missed, {max(self.missed, default=0)} in a row; {places}"
 
-    async def evaluate_condition(self, seconds: int) -> None:
+    async def judge(self, seconds: int) -> None:
         if self.proofs[-1].signed.time - self.proofs[0].signed.time < seconds - BLOCK_S:
             self.amiss.append("the stream has begun late, or stopped")
         if max(self.missed) > MOST_MISSED:
@@ -170,7 +170,7 @@ class Run:
         for place in self.places:
             if not 0 < place.oldest_s <= OLDEST_FEED_S:
                 self.amiss.append(f"the feed on chain {place.chain.chain_id} was not kept up to date")
-        if await self.play_story.until_ended(self.executions[0]) is not ExecutionStatus.COMPLETED:
+        if await self.play.until_ended(self.executions[0]) is not ExecutionStatus.COMPLETED:
             self.amiss.append("the first execution has failed")
 
 
@@ -209,12 +209,9 @@ async def running(
 
 
 async def streamed(seconds: int, say: Callable[[str], None]) -> Run:
-    async with (
-        running(seconds // EXECUTIONS + OVERLAP_S) as made,
-        witnessing(made.play_story.network) as witness,
-    ):
-        first, second = (one.process for one in made.play_story.network.aggregators)
-        agent = made.play_story.agent(2)
+    async with running(seconds // EXECUTIONS + OVERLAP_S) as made, witnessing(made.play.network) as witness:
+        first, second = (one.process for one in made.play.network.aggregators)
+        agent = made.play.agent(2)
 
         async def restart() -> None:
             await agent.kill()
@@ -239,7 +236,7 @@ async def streamed(seconds: int, say: Callable[[str], None]) -> Run:
                 if step is not None:
                     await step()
             following.cancel()
-        await made.evaluate_condition(seconds)
+        await made.judge(seconds)
         made.amiss += [f"{one.operator} has signed twice" for one in witness.slots_signed_twice()]
     return made
 

@@ -122,8 +122,8 @@ def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
     (mentioned,) = re.findall(r"`(hourglass deploy price-feed checked\.py[^`]*)`", GUIDE.read_text("utf-8"))
     made = address_in(reader.run(mentioned))
     reader.change("checked.py", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", made)
-    reader.shell.request("workflow", "register", "checked.py")
-    assert reader.shell.request("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
+    reader.shell.ask("workflow", "register", "checked.py")
+    assert reader.shell.ask("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
 
 
 async def test_the_guide_s_reader_pays_for_deliveries_where_there_is_a_fee_vault(reader: Reader) -> None:

@@ -59,7 +59,7 @@ class Scene:
         """Of the workflow."""
         return str(self.shell.folder / f"{name}.py")
 
-    def callback(self, name: str, kind: str, *options: str) -> dict[str, Any]:
+    def act(self, name: str, kind: str, *options: str) -> dict[str, Any]:
         """Deploy a consumer for this workflow, and do what the command says is to be done."""
         made: dict[str, Any] = self.ask("deploy", kind, self.file(name), *options)
         self.deliver(name, made["consumer"])
@@ -96,7 +96,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 
 
 def test_a_price_feed_that_a_command_deploys_has_the_certified_price(scene: Scene) -> None:
-    feed = scene.callback("prices", "price-feed", "--decimals", "2", "--description", "ETH / USD")["consumer"]
+    feed = scene.act("prices", "price-feed", "--decimals", "2", "--description", "ETH / USD")["consumer"]
     scene.delivered("prices", "500110")
     shown = scene.ask("consumer", feed)
     assert (shown["description"], shown["answer"]) == ("ETH / USD", "5001.10")
@@ -108,7 +108,7 @@ def test_a_consumer_that_is_deployed_again_is_the_one_that_is_there(scene: Scene
     first, again = [scene.ask("deploy", *options) for _ in range(2)]
     assert (again["consumer"], again["gas used"]) == (first["consumer"], 0)
     assert scene.ask("consumer", first["consumer"])["answer"] == ""
-    assert "which no phase of 'relay' returns" in scene.shell.translate_error(
+    assert "which no phase of 'relay' returns" in scene.shell.refused(
         "deploy", "price-feed", "relay.py", "--decimals", "8"
     )
 
@@ -116,7 +116,7 @@ def test_a_consumer_that_is_deployed_again_is_the_one_that_is_there(scene: Scene
 @pytest.mark.soak
 def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> None:
     vault = scene.author.create(scene.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
-    made = scene.callback("alarm", "fixed-call", "--target", vault, "--call", "pause()")
+    made = scene.act("alarm", "fixed-call", "--target", vault, "--call", "pause()")
     guard = made["consumer"]
     assert made["to do"][-1].startswith(f"Permit {guard} to call pause() on {vault}")
     scene.author.send(vault, "setGuardian(address)", guard)
@@ -145,11 +145,11 @@ def test_a_contract_written_for_chainlink_s_cre_takes_results_as_it_is(scene: Sc
 
 @pytest.mark.soak
 def test_what_a_result_starts_has_consumers_of_its_own(scene: Scene) -> None:
-    feed = scene.callback("prices", "price-feed", "--decimals", "3")["consumer"]
-    scene.callback("first", "workflow-starter", "--starts", "prices")
+    feed = scene.act("prices", "price-feed", "--decimals", "3")["consumer"]
+    scene.act("first", "workflow-starter", "--starts", "prices")
     scene.delivered("first", "500220")
     until("the price", lambda: scene.ask("consumer", feed)["answer"] == "500.220")
-    itself = scene.shell.translate_error("deploy", "workflow-starter", "first", "--starts", "first")
+    itself = scene.shell.refused("deploy", "workflow-starter", "first", "--starts", "first")
     assert "would start itself" in itself
 
 
@@ -169,15 +169,15 @@ def neighbour(scene: Scene, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene, neighbour: Shell) -> None:
     theirs = yaml.safe_load(neighbour.network_file.read_text("utf-8"))["chain"]["state_machine"]
     assert theirs != scene.chain["state_machine"]
-    oracle = neighbour.request("workflow", "register", "workflow.py")["workflow id"]
-    scene.callback("relay", "workflow-starter", "--starts", oracle, "--machine", theirs)
+    oracle = neighbour.ask("workflow", "register", "workflow.py")["workflow id"]
+    scene.act("relay", "workflow-starter", "--starts", oracle, "--machine", theirs)
     scene.delivered("relay", "certified")
 
     def ended() -> list[Any]:
-        return [one for one in neighbour.request("status") if one["status"] == "COMPLETED"]
+        return [one for one in neighbour.ask("status") if one["status"] == "COMPLETED"]
 
     until("the other workflow's end", lambda: bool(ended()))
-    last = neighbour.request("status", ended()[0]["execution"])[-1]
+    last = neighbour.ask("status", ended()[0]["execution"])[-1]
     agreed = int.from_bytes(hashlib.sha256(b"certified").digest()[:4], "big")
     assert bytes.fromhex(last["result"][2:]).decode() == f"agreed on {agreed}", "of this payload"
 
@@ -185,14 +185,14 @@ def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene,
 @pytest.mark.soak
 @pytest.mark.timeout(400)
 def test_a_devkit_project_s_results_are_delivered(neighbour: Shell) -> None:
-    made = neighbour.request("deploy", "price-feed", "workflow.py", "--decimals", "0")
+    made = neighbour.ask("deploy", "price-feed", "workflow.py", "--decimals", "0")
     assert "the phase agree in workflow.py" in made["to do"][0]
     text = (neighbour.folder / "workflow.py").read_text("utf-8")
     changed = text.replace(
         "reduce=stake_weighted_median", f"reduce=stake_weighted_median, {made['argument']}"
     )
     neighbour.file("workflow.py", changed)
-    neighbour.request("workflow", "register", "workflow.py")
-    neighbour.request("workflow", "execute", "oracle", "--input", "hello")
+    neighbour.ask("workflow", "register", "workflow.py")
+    neighbour.ask("workflow", "execute", "oracle", "--input", "hello")
     agreed = int.from_bytes(hashlib.sha256(b"hello").digest()[:4], "big")
-    until("the price", lambda: neighbour.request("consumer", made["consumer"])["answer"] == str(agreed))
+    until("the price", lambda: neighbour.ask("consumer", made["consumer"])["answer"] == str(agreed))

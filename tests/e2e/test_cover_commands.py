@@ -23,7 +23,7 @@ COVERED = f"{Path(__file__).parent / 'workflows' / 'covered.py'}:covered"
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
     with local_network(tmp_path_factory.mktemp("network"), COVERED, operators=1) as opened:
-        opened.request("workflow", "register", COVERED)
+        opened.ask("workflow", "register", COVERED)
         yield opened
 
 
@@ -46,41 +46,39 @@ async def sell_as_the_first_version(network: Path) -> str:
 
 
 def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
-    assert "hourglass deploy execution-cover" in shell.translate_error("cover", "list")
-    deployed = shell.request("deploy", "execution-cover")
-    assert shell.request("deploy", "execution-cover") == deployed | {"gas used": 0}
+    assert "hourglass deploy execution-cover" in shell.refused("cover", "list")
+    deployed = shell.ask("deploy", "execution-cover")
+    assert shell.ask("deploy", "execution-cover") == deployed | {"gas used": 0}
 
     terms = "covered", "5", "--premium", "2", "--most", "1"
-    offer = shell.request("cover", "offer", *terms, "-i", "fail")
+    offer = shell.ask("cover", "offer", *terms, "-i", "fail")
     assert (offer["premium"], offer["for one execution"], offer["free"]) == ("2 %", "1 ETH", "5 ETH")
-    nobody = shell.translate_error("workflow", "execute", "covered", "--cover", "0.5", "-i", "work")
+    nobody = shell.refused("workflow", "execute", "covered", "--cover", "0.5", "-i", "work")
     assert "No offer covers 0.5 ETH" in nobody
-    shell.request("cover", "offer", *terms, "-i", "work")
+    shell.ask("cover", "offer", *terms, "-i", "work")
 
     failed = shell.run("workflow", "execute", "covered", "-i", "fail", "--cover", "0.5", "-o", "json")
     assert failed.returncode == 1, failed.stderr
     assert "Covered for 0.5 ETH: 0.01 ETH" in failed.stderr
     assert "Consumers now accept" in failed.stderr
     execution = failed.stdout.split('"')[3]
-    refusal = shell.translate_error("cover", "buy", execution, "0.5")
+    refusal = shell.refused("cover", "buy", execution, "0.5")
     assert "hourglass workflow execute" in refusal
     assert "timeout" not in refusal
     # The account has underwritten it itself, and gets the premium, too.
-    assert shell.request("cover", "claim", execution)["paid out"] == "0.51 ETH"
-    paid = {one["offer"]: one for one in shell.request("cover", "list", "covered")}[offer["offer"]]
+    assert shell.ask("cover", "claim", execution)["paid out"] == "0.51 ETH"
+    paid = {one["offer"]: one for one in shell.ask("cover", "list", "covered")}[offer["offer"]]
     assert (paid["free"], paid["for one execution"], paid["to be renewed"]) == ("4.5 ETH", "0 ETH", True)
-    assert "No offer" in shell.translate_error(
-        "workflow", "execute", "covered", "-i", "fail", "--cover", "0.5"
-    )
-    assert shell.request("cover", "renew", str(offer["offer"]))["for one execution"] == "1 ETH"
+    assert "No offer" in shell.refused("workflow", "execute", "covered", "-i", "fail", "--cover", "0.5")
+    assert shell.ask("cover", "renew", str(offer["offer"]))["for one execution"] == "1 ETH"
 
-    fine = shell.request("workflow", "execute", "covered", "-i", "work", "--cover", "1")["execution"]
-    assert shell.request("cover", "claim", fine)["paid out"] == "0.02 ETH", "the premium alone"
-    assert shell.request("cover", "withdraw")["paid out"] == "9.5 ETH"
+    fine = shell.ask("workflow", "execute", "covered", "-i", "work", "--cover", "1")["execution"]
+    assert shell.ask("cover", "claim", fine)["paid out"] == "0.02 ETH", "the premium alone"
+    assert shell.ask("cover", "withdraw")["paid out"] == "9.5 ETH"
 
 
 def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
-    shell.request("deploy", "execution-cover")
+    shell.ask("deploy", "execution-cover")
     execution = asyncio.run(sell_as_the_first_version(shell.network_file))
     listed = shell.run("cover", "list")
     assert "1 ETH of your deposit still backs offers in an earlier contract" in listed.stderr
@@ -88,31 +86,31 @@ def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
     # The execution before has failed by now: the phase had as long as this one, and less.
     until_failed = shell.run("status", execution, "--watch")
     assert until_failed.returncode == 1, until_failed.stdout
-    assert shell.request("cover", "claim", execution)["paid out"] == "1 ETH"
-    assert shell.request("cover", "withdraw")["paid out"] == "1 ETH"
+    assert shell.ask("cover", "claim", execution)["paid out"] == "1 ETH"
+    assert shell.ask("cover", "withdraw")["paid out"] == "1 ETH"
 
 
 def test_a_vault_charges_by_the_load_once_it_is_told_to(shell: Shell) -> None:
     bounds = "--floor", "0.001", "--ceiling", "0.01"
-    assert "no fee vault" in shell.translate_error("deploy", "load-pricer", *bounds)
+    assert "no fee vault" in shell.refused("deploy", "load-pricer", *bounds)
     asyncio.run(open_vault_of_network(shell.network_file))
-    pricer = shell.request("deploy", "load-pricer", *bounds, "--gas", "0")
+    pricer = shell.ask("deploy", "load-pricer", *bounds, "--gas", "0")
     assert pricer["a phase costs now"] == "0.001 ETH"
-    assert shell.request("fees", "show")["to execute, by the phase"] != f"as {pricer['load pricer']} says"
-    shell.request("deploy", "load-pricer", *bounds, "--gas", "0", "--charge")
-    assert shell.request("fees", "show")["to execute, by the phase"] == f"as {pricer['load pricer']} says"
+    assert shell.ask("fees", "show")["to execute, by the phase"] != f"as {pricer['load pricer']} says"
+    shell.ask("deploy", "load-pricer", *bounds, "--gas", "0", "--charge")
+    assert shell.ask("fees", "show")["to execute, by the phase"] == f"as {pricer['load pricer']} says"
     paid = shell.run("workflow", "execute", "covered", "-i", "work", "-o", "json")
     assert "Fee: 0.001 ETH" in paid.stderr
 
 
 def test_a_cancelled_execution_is_not_paid_for_and_its_fee_comes_back(shell: Shell) -> None:
-    shell.request("deploy", "execution-cover")
+    shell.ask("deploy", "execution-cover")
     asyncio.run(open_vault_of_network(shell.network_file))
-    shell.request("cover", "offer", "covered", "1", "--premium", "0", "--most", "1", "-i", "fail")
+    shell.ask("cover", "offer", "covered", "1", "--premium", "0", "--most", "1", "-i", "fail")
     start = "workflow", "execute", "covered", "-i", "fail", "--cover", "1", "--no-wait"
-    execution = shell.request(*start)["execution"]
-    assert shell.request("workflow", "cancel", execution)["status"] == "CANCELLED"
-    assert shell.request("cover", "claim", execution) | {"account": ""} == {
+    execution = shell.ask(*start)["execution"]
+    assert shell.ask("workflow", "cancel", execution)["status"] == "CANCELLED"
+    assert shell.ask("cover", "claim", execution) | {"account": ""} == {
         "account": "",
         "paid out": "0 ETH",
         "fees paid back": "0.01 ETH",

@@ -38,14 +38,14 @@ async def test_aggregator_killed_after_half_the_signatures_and_two_agents_mid_ph
         await play.until_signed(execution, 0, 2)
 
         aggregator = play.network.aggregators[0].process
-        port = aggregator.announced
+        port = aggregator.ready_text
         for process in (aggregator, play.agent(1), play.agent(2)):
             await process.kill()
         for gate in gates(tmp_path):
             gate.touch()
         await restart(play.agent(1), play.agent(2), aggregator)
         play.config = play.config.model_copy(
-            update={"aggregators": (f"http://127.0.0.1:{aggregator.announced}",)}
+            update={"aggregators": (f"http://127.0.0.1:{aggregator.ready_text}",)}
         )
         assert port, "the aggregator had said where its API is"
 

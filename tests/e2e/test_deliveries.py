@@ -45,12 +45,12 @@ OPERATOR = Address(b"\x0b" * 20)
 class Scene:
     """A network with one operator and two aggregators."""
 
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     deliveries: EvmDeliveries
 
     async def guard(self, call: bytes, spec: str = SPEC) -> Address:
         """Register a workflow with a consumer that has the state machine do this."""
-        chain, admin = self.play_story.chain, self.play_story.admin
+        chain, admin = self.play.chain, self.play.admin
         target = str(chain.state_machine)
         consumer = await deploy(chain, admin, "FixedCall", *self.trusted(spec), target, call)
         await self.register(consumer, spec)
@@ -58,38 +58,38 @@ class Scene:
 
     def trusted(self, spec: str = SPEC) -> tuple[str, str, str]:
         """What every consumer is told: who delivers, and whose results of which workflow."""
-        return str(self.deliveries.address), str(self.play_story.admin.address), load_workflow(spec).name
+        return str(self.deliveries.address), str(self.play.admin.address), load_workflow(spec).name
 
     async def register(self, consumer: Address, spec: str = SPEC) -> None:
         """Register a workflow whose results go to this contract."""
-        chain, admin = self.play_story.chain, self.play_story.admin
+        chain, admin = self.play.chain, self.play.admin
         registered = await register(TransactionSender(chain, admin), load_workflow(spec).compile())
         workflow = registered.event.workflow_id
         await set_consumer(chain, self.deliveries.address, admin, workflow, PHASE, consumer)
 
     async def grant(self, role: bytes, account: Address) -> None:
-        data = self.play_story.chain.machine.call("grantRole", role, str(account))
-        sender = TransactionSender(self.play_story.chain, self.play_story.admin)
-        await sender.send(CallContract(self.play_story.chain.state_machine, data))
+        data = self.play.chain.machine.call("grantRole", role, str(account))
+        sender = TransactionSender(self.play.chain, self.play.admin)
+        await sender.send(CallContract(self.play.chain.state_machine, data))
 
     async def started(self, name: str) -> ExecutionId:
         """An execution of the workflow's newest version."""
-        chain, admin = self.play_story.chain, self.play_story.admin
+        chain, admin = self.play.chain, self.play.admin
         newest = await chain.latest_workflow(admin.address, name)
         assert newest is not None
         receipt = await TransactionSender(chain, admin).send(ExecuteWorkflow(newest.workflow_id, b"go"))
         (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
         return started.execution_id
 
-    async def execute(self) -> ExecutionId:
+    async def executed(self) -> ExecutionId:
         """An execution of the workflow with one phase, to its end."""
         execution = await self.started("single")
-        assert await self.play_story.until_ended(execution) is ExecutionStatus.COMPLETED
+        assert await self.play.until_ended(execution) is ExecutionStatus.COMPLETED
         return execution
 
     async def delivered(self, execution: ExecutionId) -> list[BlockNumber]:
         """The blocks of its deliveries, as the chain has them now."""
-        head = await self.play_story.chain.head()
+        head = await self.play.chain.head()
         logged = await self.deliveries.events(BlockNumber(0), head.number)
         return [
             one.block
@@ -101,22 +101,22 @@ class Scene:
         async def is_delivered() -> bool:
             return bool(await self.delivered(execution))
 
-        await self.play_story.until("the delivery", is_delivered)
+        await self.play.until("the delivery", is_delivered)
 
-    async def check_ready(self, *arguments: str) -> Any:
+    async def ask(self, *arguments: str) -> Any:
         """What a command answers in JSON."""
-        command = [*arguments, "-n", str(self.play_story.network.network_file), "-o", "json"]
+        command = [*arguments, "-n", str(self.play.network.network_file), "-o", "json"]
         result = await asyncio.to_thread(CliRunner().invoke, app, command)
         assert result.exit_code == 0, result.output
         return json.loads(result.stdout)
 
     async def page(self, execution: ExecutionId, under: str = "") -> str:
         """What the first aggregator serves about it."""
-        asked = build_request(f"{self.play_story.network.api_url}{under}/executions/0x{execution.hex()}", "")
+        asked = build_request(f"{self.play.network.api_url}{under}/executions/0x{execution.hex()}", "")
         read = await asyncio.to_thread(fetch, asked, 10, 10)
         return bytes(read).decode()
 
-    async def status(self, execution: ExecutionId) -> dict[str, Any]:
+    async def told(self, execution: ExecutionId) -> dict[str, Any]:
         """What the first aggregator says of the delivery."""
         (found,) = json.loads(await self.page(execution))["deliveries"] or [{}]
         return dict(found)
@@ -138,64 +138,64 @@ async def scene() -> AsyncIterator[Scene]:
 
 
 async def test_two_aggregators_deliver_once_and_again_after_a_reorg(scene: Scene) -> None:
-    await scene.guard(scene.play_story.chain.machine.call("version"))
-    execution = await scene.execute()
+    await scene.guard(scene.play.chain.machine.call("version"))
+    execution = await scene.executed()
     await scene.until_delivered(execution)
     await asyncio.sleep(4 * TURN_S)
     (block,) = await scene.delivered(execution)
 
-    head = await scene.play_story.chain.head()
-    await scene.play_story.network.anvil.reorg(head.number - block + 1)
+    head = await scene.play.chain.head()
+    await scene.play.network.anvil.reorg(head.number - block + 1)
     await scene.until_delivered(execution)
     await asyncio.sleep(4 * TURN_S)
     assert len(await scene.delivered(execution)) == 1
 
 
 async def test_a_consumer_that_reverts_holds_nothing_up_and_is_served_once_it_is_mended(scene: Scene) -> None:
-    guard = await scene.guard(scene.play_story.chain.machine.call("pause"))
-    execution = await scene.execute()
+    guard = await scene.guard(scene.play.chain.machine.call("pause"))
+    execution = await scene.executed()
 
     async def is_failing() -> bool:
-        return (await scene.status(execution)).get("state") == "failing"
+        return (await scene.told(execution)).get("state") == "failing"
 
-    await scene.play_story.until("a refusal", is_failing)
-    assert (await scene.status(execution))["error"].startswith("AccessControlUnauthorizedAccount(")
-    assert "consumer_failed" in json.dumps(await scene.check_ready("logs", "0x" + execution.hex()))
+    await scene.play.until("a refusal", is_failing)
+    assert (await scene.told(execution))["error"].startswith("AccessControlUnauthorizedAccount(")
+    assert "consumer_failed" in json.dumps(await scene.ask("logs", "0x" + execution.hex()))
     assert "consumer contract: failing" in await scene.page(execution, "/console")
-    why = await scene.check_ready("why", "0x" + execution.hex())
+    why = await scene.ask("why", "0x" + execution.hex())
     assert why["cause"] == "consumer_failed"
     assert f"not delivered yet to {guard}: AccessControlUnauthorizedAccount(" in why["sentence"]
-    (row,) = await scene.check_ready("status", "0x" + execution.hex())
+    (row,) = await scene.ask("status", "0x" + execution.hex())
     assert "next retry in" in row["delivery"]
-    await scene.execute()
+    await scene.executed()
 
     # Between the certificate and the delivery both are gone, and one comes back.
-    for node in scene.play_story.network.aggregators:
+    for node in scene.play.network.aggregators:
         await node.process.kill()
     await scene.grant(PAUSER, guard)
     assert await scene.delivered(execution) == []
-    await scene.play_story.network.aggregators[1].process.start()
+    await scene.play.network.aggregators[1].process.start()
     await scene.until_delivered(execution)
 
 
 async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: Scene) -> None:
-    play = scene.play_story
+    play = scene.play
     guard = await scene.guard(play.chain.machine.call("grantRole", PAUSER, str(OPERATOR)), WAITS)
     execution = await scene.started("seen")
 
     async def is_refused() -> bool:
         waits = await play.reasons(execution, 1) == {"operator-1": "condition_unmet"}
-        return waits and (await scene.status(execution)).get("state") == "failing"
+        return waits and (await scene.told(execution)).get("state") == "failing"
 
     await play.until("a refusal of the consumer and of the operator", is_refused)
-    why = await scene.check_ready("why", "0x" + execution.hex())
+    why = await scene.ask("why", "0x" + execution.hex())
     assert (
         "does not hold (The phase waits until the result of phase 0 has been delivered, " in why["sentence"]
     )
     assert f"The result of phase 0 is not delivered yet to {guard}: AccessControl" in why["sentence"]
 
     await scene.grant(ADMIN, guard)
-    await scene.check_ready("workflow", "deliver", "0x" + execution.hex(), "update")
+    await scene.ask("workflow", "deliver", "0x" + execution.hex(), "update")
     delivered = asyncio.get_running_loop().time()
     usual_pause_s = load_workflow(WAITS).compile().phases[1].timeout_s / MIN_CONDITION_POLLS
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
@@ -206,32 +206,29 @@ async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: 
 async def test_an_aggregator_that_is_killed_between_certificate_and_delivery_delivers_once_when_it_is_back(
     scene: Scene,
 ) -> None:
-    guard = await scene.guard(scene.play_story.chain.machine.call("grantRole", PAUSER, str(OPERATOR)))
-    execution = await scene.execute()
-    for node in scene.play_story.network.aggregators:
+    guard = await scene.guard(scene.play.chain.machine.call("grantRole", PAUSER, str(OPERATOR)))
+    execution = await scene.executed()
+    for node in scene.play.network.aggregators:
         await node.process.kill()
 
     # Until now the state machine refused the consumer's call.
     await scene.grant(ADMIN, guard)
     assert await scene.delivered(execution) == []
-    back = scene.play_story.network.aggregators[0].process
+    back = scene.play.network.aggregators[0].process
     await back.start()
     await scene.until_delivered(execution)
     await back.kill()
     await back.start()
     # Results are delivered in order.
-    await scene.until_delivered(await scene.execute())
+    await scene.until_delivered(await scene.executed())
     assert len(await scene.delivered(execution)) == 1
 
 
 async def test_a_state_machine_that_delivers_nothing_yet_does_after_one_command_and_its_setting(
     scene: Scene,
 ) -> None:
-    nodes = scene.play_story.network.aggregators
-    files = [
-        scene.play_story.network.network_file,
-        *(node.process.log.with_name("config.yaml") for node in nodes),
-    ]
+    nodes = scene.play.network.aggregators
+    files = [scene.play.network.network_file, *(node.process.log.with_name("config.yaml") for node in nodes)]
 
     def set_deliveries(address: str | None) -> None:
         for file in files:
@@ -240,13 +237,13 @@ async def test_a_state_machine_that_delivers_nothing_yet_does_after_one_command_
             file.write_text(yaml.safe_dump(settings), "utf-8")
 
     set_deliveries(None)
-    made = await scene.check_ready("deploy", "deliveries")
+    made = await scene.ask("deploy", "deliveries")
     assert made["deliveries"] != str(scene.deliveries.address)
-    assert (await scene.check_ready("deploy", "deliveries"))["gas used"] == 0, "there is one"
+    assert (await scene.ask("deploy", "deliveries"))["gas used"] == 0, "there is one"
     set_deliveries(made["deliveries"])
     for node in nodes:
         await node.process.stop(at_once=True)
         await node.process.start()
-    anew = replace(scene, deliveries=EvmDeliveries(scene.play_story.chain, Address.parse(made["deliveries"])))
-    await anew.guard(scene.play_story.chain.machine.call("version"))
-    await anew.until_delivered(await anew.execute())
+    anew = replace(scene, deliveries=EvmDeliveries(scene.play.chain, Address.parse(made["deliveries"])))
+    await anew.guard(scene.play.chain.machine.call("version"))
+    await anew.until_delivered(await anew.executed())

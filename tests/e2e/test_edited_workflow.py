@@ -25,7 +25,7 @@ def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_ve
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
 
         def greeted() -> str:
-            return bytes.fromhex(shell.request("workflow", "execute", "greeting")["result"][2:]).decode()
+            return bytes.fromhex(shell.ask("workflow", "execute", "greeting")["result"][2:]).decode()
 
         def drawn() -> str:
             return shell.run("workflow", "graph", "greeting").stdout
@@ -37,7 +37,7 @@ def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_ve
         file.write_text(SOURCE.replace("morning", "night").replace("def greet", "def see_off"), "utf-8")
         until("the next version", lambda: "see_off" in drawn())
         assert greeted() == "good night"
-        assert shell.request("status")[0]["workflow"] == "greeting v2"
+        assert shell.ask("status")[0]["workflow"] == "greeting v2"
 
 
 def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
@@ -46,10 +46,10 @@ def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
 
         def scheduled() -> list[str]:
-            return [one["every"] for one in shell.request("schedule", "list")]
+            return [one["every"] for one in shell.ask("schedule", "list")]
 
         until("its schedule", lambda: scheduled() == ["604800s"])
         by_hand = ("schedule", "create", "greeting", "--every", "3d", "--deposit", "1")
-        assert len(shell.request(*by_hand)) == 1
+        assert len(shell.ask(*by_hand)) == 1
         file.write_text(SOURCE.replace('"7d"', '"2d"'), "utf-8")
         until("the new schedule", lambda: scheduled() == ["259200s", "172800s"])

@@ -53,7 +53,7 @@ UNFIT = (CheckStatus.FAILS, CheckStatus.STOPS)
 class Watched:
     """A network whose nodes all have an `api`, tell a webhook of alerts, and read the chain through one endpoint."""
 
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     network: LocalNetwork
     endpoint: FaultyEndpoint
     pager: Pager
@@ -139,7 +139,7 @@ async def until_both_are_content(node: LocalNode) -> None:
 async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_restarted(
     watched: Watched,
 ) -> None:
-    network, play = watched.network, watched.play_story
+    network, play = watched.network, watched.play
     (aggregator,) = network.aggregators
     await play.until_ended(await play.execute(SPEC))
     # What a full disk does to a write, the system does to any process on demand.
@@ -155,7 +155,7 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
     resource.prlimit(network.nats.process.pid, resource.RLIMIT_FSIZE, (UNLIMITED, UNLIMITED))
     who = str(aggregator.account.address)
     await watched.pager.until(
-        lambda pager: any(one["labels"]["instance"] == who for _, one in pager.as_data("HourglassBusFull"))
+        lambda pager: any(one["labels"]["instance"] == who for _, one in pager.told("HourglassBusFull"))
     )
     await until_both_say(watched.nodes[0], Reason.BUS_FULL, "restart the server")
     lines = [json.loads(line) for line in aggregator.process.log.read_text("utf-8").splitlines()]
@@ -232,11 +232,11 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
     try:
         await watched.pager.until(
             lambda pager: any(
-                one["labels"]["instance"] == who for _, one in pager.as_data("HourglassClockWrong")
+                one["labels"]["instance"] == who for _, one in pager.told("HourglassClockWrong")
             )
         )
         assert not any(
-            one["labels"]["instance"] == who for _, one in watched.pager.as_data("HourglassChainLags")
+            one["labels"]["instance"] == who for _, one in watched.pager.told("HourglassChainLags")
         )
         async with asyncio.timeout(PATIENCE_S):
             while await failures(node):
@@ -281,7 +281,7 @@ async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_se
 ) -> None:
     anvil, node = watched.network.anvil, watched.nodes[-1]
     account = node.account.address
-    balance_wei = await watched.play_story.chain.balance(account)
+    balance_wei = await watched.play.chain.balance(account)
     await anvil.fund(account, 0)
     await until_both_say(node, Reason.INSUFFICIENT_FUNDS, "Send ether")
     console = f"http://127.0.0.1:{settings_of(node)['api']['port']}/console/"

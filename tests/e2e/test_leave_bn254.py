@@ -62,7 +62,7 @@ async def answer(ctx: Context) -> bytes:
 class Walk:
     """The network, and the folder in which the commands are given."""
 
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     folder: Path
 
     async def run(self, beginning: str, told: Mapping[str, str] | None = None, *more: str) -> Any:
@@ -77,10 +77,8 @@ class Walk:
         """Let handlers answer this execution."""
         (self.folder / payload).touch()
 
-    async def exit_code_fds(
-        self, execution: ExecutionId, status: ExecutionStatus = ExecutionStatus.COMPLETED
-    ) -> None:
-        assert await self.play_story.until_ended(execution) is status
+    async def ends(self, execution: ExecutionId, status: ExecutionStatus = ExecutionStatus.COMPLETED) -> None:
+        assert await self.play.until_ended(execution) is status
 
 
 @pytest.fixture
@@ -101,7 +99,7 @@ async def walk(tmp_path: Path) -> AsyncIterator[Walk]:
 
 
 async def test_an_avs_leaves_bn254_by_the_page(walk: Walk) -> None:
-    play, network = walk.play_story, walk.play_story.network
+    play, network = walk.play, walk.play.network
     spec = f"{walk.folder / 'workflow.py'}:oracle"
     early, late, dropped = [await play.execute(spec, payload) for payload in (b"early", b"late", b"dropped")]
     old = await play.phase(early, 0)
@@ -139,13 +137,13 @@ async def test_an_avs_leaves_bn254_by_the_page(walk: Walk) -> None:
     assert {row["execution"] for row in running} == {"0x" + one.hex() for one in (early, late, dropped)}
     example = re.findall(r"workflow cancel (0x\w+)", PAGE)[0]
     await walk.run("hourglass workflow cancel", {example: "0x" + dropped.hex()})
-    await walk.exit_code_fds(dropped, ExecutionStatus.CANCELLED)
+    await walk.ends(dropped, ExecutionStatus.CANCELLED)
 
     sender = TransactionSender(play.chain, play.admin)
     now = (await play.phase(late, 0)).as_of
     await sender.send(SetBn254End(ChainTime(now + NOTICE_S)))
     walk.open_gate("early")
-    await walk.exit_code_fds(early)
+    await walk.ends(early)
     await network.anvil.increase_time(NOTICE_S + 1)
     walk.open_gate("late")
     await play.until_signed(late, 0, len(STAKES))
@@ -168,12 +166,12 @@ async def join(walk: Walk, node: LocalNode) -> str:
         "operator.set-11.json": str(walk.folder / node.name) + ".json",
         "set-11.password": str(walk.folder / "password"),
         "$OPERATOR": str(node.account.address),
-        "$AVS": str(walk.play_story.network.deployment.avs),
+        "$AVS": str(walk.play.network.deployment.avs),
         "$KEY_REGISTRAR": "0x" + "ab" * 20,
     }
     (walk.folder / "password").write_text("secret", "utf-8")
     key = await walk.run("hourglass keys new", told)
-    if node is walk.play_story.network.agents[0]:
+    if node is walk.play.network.agents[0]:
         registration = await walk.run("hourglass keys registration", told)
         assert registration["key data"] == key["address"].lower()
     return str(key["address"])
@@ -181,7 +179,7 @@ async def join(walk: Walk, node: LocalNode) -> str:
 
 async def publish_new_set(walk: Walk, keys: list[str]) -> None:
     """What EigenLayer's table transport does."""
-    network = walk.play_story.network
+    network = walk.play.network
     which = (str(network.deployment.avs), NEW_SET)
     rows = [
         (str(node.account.address), key, [stake])
@@ -198,17 +196,17 @@ async def serve_both(walk: Walk, node: LocalNode) -> None:
     """Step 5: the page's settings beside those that stand there, looked at by `hourglass doctor`, and a restart."""
     shown = yaml.safe_load(SETTINGS)
     (added,) = shown["operator_sets"]
-    added["avs"] = str(walk.play_story.network.deployment.avs)
+    added["avs"] = str(walk.play.network.deployment.avs)
     added["ecdsa_key"] = {
         "file": f"{walk.folder / node.name}.json",
         "password_file": str(walk.folder / "password"),
     }
-    path = walk.play_story.network.folder / node.name / "config.yaml"
+    path = walk.play.network.folder / node.name / "config.yaml"
     settings = yaml.safe_load(path.read_text("utf-8"))
     settings["operator_sets"].append(added)
     settings["workflows"] += [f"{walk.folder}/{one}" for one in shown["workflows"]]
     path.write_text(yaml.safe_dump(settings), "utf-8")
-    if node is walk.play_story.network.agents[0]:
+    if node is walk.play.network.agents[0]:
         checks = json.dumps(await walk.run("hourglass doctor agent", {"agent.yaml": str(path)}))
         assert f"ECDSA key for {added['avs']}/{NEW_SET}" in checks
     await node.process.stop()

@@ -42,9 +42,9 @@ class Ticks:
     """The ticks that were told to be certified, and the chain's clock in a hand."""
 
     def __init__(self, play: LocalNetworkDriver, bus: NatsBus) -> None:
-        self.play_story = play
+        self.play = play
         self.bus = bus
-        self.certify: dict[int, TickCertificate] = {}
+        self.certified: dict[int, TickCertificate] = {}
 
     async def until(self, last: int, step_s: int) -> None:
         """Wait for each tick up to `last`; after each, let the chain's clock jump to the next one."""
@@ -54,11 +54,11 @@ class Ticks:
                 assert isinstance(message, TickCertificate)
                 await delivery.ack()
                 tick = message.certified.tick
-                if tick not in self.certify:
-                    self.certify[tick] = message
-                    if len(self.certify) == last:
+                if tick not in self.certified:
+                    self.certified[tick] = message
+                    if len(self.certified) == last:
                         return
-                    await self.play_story.network.anvil.increase_time(step_s)
+                    await self.play.network.anvil.increase_time(step_s)
 
 
 @asynccontextmanager
@@ -87,7 +87,7 @@ async def _verify_on_chain(play: LocalNetworkDriver, execution: ExecutionId, hea
     table = await play.chain.operator_table(view.operator_set, view.reference_timestamp)
     series = decode_series(await play.result(execution, 0))
     verifier = load_contract("OperatorTable")
-    for tick, message in heard.certify.items():
+    for tick, message in heard.certified.items():
         scope = TickScope(message.slot, view.inputs_hash, table, view.consensus_threshold)
         made = bn254.certificate_of(certificate(message.certified, scope, bn254.table_of(table).backend))
         assert message.certified.value[1:] == series.values[message.certified.tick]
@@ -99,7 +99,7 @@ async def _verify_on_chain(play: LocalNetworkDriver, execution: ExecutionId, hea
             {"to": str(play.network.deployment.operator_table), "data": "0x" + data.hex()},
             "latest",
         )
-        (weights,) = verifier.answer("verifyCertificate", bytes.fromhex(answer[2:]))
+        (weights,) = verifier.decode_result("verifyCertificate", bytes.fromhex(answer[2:]))
         assert weights[0] > 0, f"tick {tick}"
 
 

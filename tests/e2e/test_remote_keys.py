@@ -85,14 +85,14 @@ async def test_keys_stay_with_their_signers_and_what_a_signer_says_falsely_goes_
             assert await play.until_ended(first) is ExecutionStatus.COMPLETED
             assert str(agent.account.address) in {str(one.operator) for one in seen.attestations}
 
-            keeper.handle_request = lambda _: cerberus_server.response(b"\x01" * 64)
+            keeper.answer = lambda _: cerberus_server.response(b"\x01" * 64)
             second = await play.execute(spec, b"carry on")
 
             async def refused() -> bool:
                 return (await play.reasons(second, 0)).get(agent.name) == "signer_false"
 
             await play.until("the false signature to be thrown away", refused)
-            keeper.handle_request = None
+            keeper.answer = None
             assert await play.until_ended(second) is ExecutionStatus.COMPLETED
             assert seen.slots_signed_twice() == []
             log = agent.process.log.read_text()

@@ -46,7 +46,7 @@ async def test_later_phases_commands_and_a_new_aggregator_have_the_bytes(
     network, name = str(play.network.network_file), "0x" + execution.hex()
     told = await asyncio.to_thread(run, "status", name, "-n", network, "-o", "json", cwd=tmp_path)
     assert [row["result"] for row in json.loads(told.stdout)] == ["0x" + REPORT.hex(), "0x" + LOUDER.hex()]
-    page = f"http://127.0.0.1:{aggregator.announced}/console/executions/{name}"
+    page = f"http://127.0.0.1:{aggregator.ready_text}/console/executions/{name}"
     shown = await asyncio.to_thread(lambda: urlopen(page).read().decode())
     assert REPORT.decode().strip() in shown
     assert LOUDER.decode().strip() in shown

@@ -47,18 +47,18 @@ MANY = 100_000
 class Scene:
     """A network with a contract that logs `Moved(uint256)`."""
 
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     chain: EvmChain
     schedules: EvmSchedules
     emitter: Address
 
     @property
     def me(self) -> TransactionSender:
-        return TransactionSender(self.chain, self.play_story.admin)
+        return TransactionSender(self.chain, self.play.admin)
 
     @property
-    def third_party(self) -> TransactionSender:
-        return TransactionSender(self.chain, self.play_story.network.anvil.accounts[5])
+    def stranger(self) -> TransactionSender:
+        return TransactionSender(self.chain, self.play.network.anvil.accounts[5])
 
     @property
     def awaited(self) -> ChainEvent:
@@ -66,9 +66,9 @@ class Scene:
         assert isinstance(wanted, ChainEvent)
         return wanted
 
-    async def inbox_size(self, owner: TransactionSender, limits: Limits = LIMITS) -> EventSchedule:
+    async def waiting(self, owner: TransactionSender, limits: Limits = LIMITS) -> EventSchedule:
         """A schedule for these events."""
-        creator = self.play_story.admin.address
+        creator = self.play.admin.address
         call = self.schedules.create_for_events(creator, "moved", self.awaited, limits, ETHER // 100)
         await owner.send(call)
         made = await self.schedules.get_overview(
@@ -88,10 +88,10 @@ class Scene:
 
     async def start_as_stranger(self, which: EventSchedule, event: StartingEvent) -> WorkflowExecutionStarted:
         ready = await self.schedules.prepare(
-            Occurrence(which.address, 0, event), self.third_party.account.address
+            Occurrence(which.address, 0, event), self.stranger.account.address
         )
         assert isinstance(ready, StartOccurrence)
-        await self.third_party.send(ready)
+        await self.stranger.send(ready)
         return (await self.started())[-1]
 
 
@@ -112,8 +112,8 @@ async def scene(*served: str) -> AsyncIterator[Scene]:
 
 async def test_an_early_start_is_replaced_and_the_handler_reads_the_state_after_its_event() -> None:
     async with scene(AUDIT) as on:
-        waits = await on.inbox_size(on.me)
-        fees, thief = TransactionPlan(0, 100_000, 50 * 10**9, 10**9), on.play_story.network.anvil.accounts[6]
+        waits = await on.waiting(on.me)
+        fees, thief = TransactionPlan(0, 100_000, 50 * 10**9, 10**9), on.play.network.anvil.accounts[6]
         raw = await thief.sign_transaction(
             Transaction(on.chain.chain_id, on.emitter, numbers(1), 5 * ETHER, fees)
         )
@@ -124,36 +124,34 @@ async def test_an_early_start_is_replaced_and_the_handler_reads_the_state_after_
         await on.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
 
         async def is_rejected() -> bool:
-            return await on.play_story.reasons(early.execution_id, 0) == {
-                "operator-1": "started_before_event"
-            }
+            return await on.play.reasons(early.execution_id, 0) == {"operator-1": "started_before_event"}
 
-        await on.play_story.until("a rejection", is_rejected)
+        await on.play.until("a rejection", is_rejected)
         await on.me.send(CallContract(waits.address, b"", ETHER))
-        assert await on.play_story.until_ended(early.execution_id) is ExecutionStatus.CANCELLED
+        assert await on.play.until_ended(early.execution_id) is ExecutionStatus.CANCELLED
         _, replacement = await on.started()
-        assert await on.play_story.until_ended(replacement.execution_id) is ExecutionStatus.COMPLETED
+        assert await on.play.until_ended(replacement.execution_id) is ExecutionStatus.COMPLETED
         assert await on.results() == [5 * ETHER]
 
 
 async def test_a_third_party_s_result_starts_nothing_through_after_and_a_trusted_starter_s_does() -> None:
     async with scene(ORACLE, DESK) as on:
-        config, creator = load_network(on.play_story.network.network_file), on.play_story.admin.address
+        config, creator = load_network(on.play.network.network_file), on.play.admin.address
         await start_declared_schedules(config, load_workflow(DESK), "10")
         waits = await on.schedules.newest_of(creator, for_events=True)
         oracle = await on.chain.latest_workflow(creator, "oracle")
         deliveries = await open_deliveries(on.chain, config.chain)
         assert oracle is not None
         assert deliveries is not None
-        trusted = TransactionSender(on.chain, on.play_story.network.anvil.accounts[6])
+        trusted = TransactionSender(on.chain, on.play.network.anvil.accounts[6])
         await on.me.send(deliveries.build_set_starter_call(trusted.account.address))
 
-        await on.third_party.send(ExecuteWorkflow(oracle.workflow_id, b"1"))
+        await on.stranger.send(ExecuteWorkflow(oracle.workflow_id, b"1"))
         (foreign,) = await on.started()
-        assert await on.play_story.until_ended(foreign.execution_id) is ExecutionStatus.COMPLETED
+        assert await on.play.until_ended(foreign.execution_id) is ExecutionStatus.COMPLETED
         status = (await diagnose_schedule(on.schedules, waits, deliveries)).standing
         assert status.cause is Reason.START_UNAUTHORIZED
-        assert str(on.third_party.account.address) in status.sentence
+        assert str(on.stranger.account.address) in status.sentence
 
         await trusted.send(ExecuteWorkflow(oracle.workflow_id, b"123"))
         await on.me.send(ExecuteWorkflow(oracle.workflow_id, b"12345"))
@@ -161,7 +159,7 @@ async def test_a_third_party_s_result_starts_nothing_through_after_and_a_trusted
         async def are_doubled() -> bool:
             return {6, 10} <= set(await on.results())
 
-        await on.play_story.until("an execution for each authorized result", are_doubled)
+        await on.play.until("an execution for each authorized result", are_doubled)
         assert sum(started.initiator == waits for started in await on.started()) == 2
 
 
@@ -169,28 +167,28 @@ async def test_a_third_party_s_result_starts_nothing_through_after_and_a_trusted
 async def test_an_event_that_was_started_too_early_is_acted_on_and_an_old_one_is_not() -> None:
     async with scene(SHORT) as on:
         receipt = await on.me.send(CallContract(on.emitter, numbers(7)))
-        waits = await on.inbox_size(on.me)
+        waits = await on.waiting(on.me)
         old = StartingEvent(on.emitter, receipt.tx_hash, 0, on.awaited.topics, (7).to_bytes(32, "big"))
         refused = await on.start_as_stranger(waits, old)
 
         async def is_refused() -> bool:
-            return await on.play_story.reasons(refused.execution_id, 0) == {"operator-1": "event_unseen"}
+            return await on.play.reasons(refused.execution_id, 0) == {"operator-1": "event_unseen"}
 
-        await on.play_story.until("a refusal", is_refused)
+        await on.play.until("a refusal", is_refused)
 
         # A transaction that is signed, and sent later.
-        fees, sender = TransactionPlan(0, 100_000, 50 * 10**9, 10**9), on.play_story.network.anvil.accounts[6]
+        fees, sender = TransactionPlan(0, 100_000, 50 * 10**9, 10**9), on.play.network.anvil.accounts[6]
         raw = await sender.sign_transaction(Transaction(on.chain.chain_id, on.emitter, numbers(666), 0, fees))
         early = StartingEvent(on.emitter, keccak(raw), 0, on.awaited.topics, (666).to_bytes(32, "big"))
         too_early = await on.start_as_stranger(waits, early)
         for one in (refused, too_early):
-            assert await on.play_story.until_ended(one.execution_id) is ExecutionStatus.FAILED
+            assert await on.play.until_ended(one.execution_id) is ExecutionStatus.FAILED
         await on.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
 
         async def is_acted_on() -> bool:
             return await on.results() == [666]
 
-        await on.play_story.until("a result for the event", is_acted_on)
+        await on.play.until("a result for the event", is_acted_on)
         assert len(await on.started()) == 3, "one again, for the event that has happened"
 
 
@@ -202,21 +200,21 @@ async def test_a_hundred_thousand_empty_schedules_stop_none(
     if is_released:
         deploy_released_schedules(monkeypatch)
     async with scene(SHORT, SINGLE) as on:
-        creator, now = on.play_story.admin.address, (await on.chain.head()).timestamp
+        creator, now = on.play.admin.address, (await on.chain.head()).timestamp
         # The list's length is what creating so many leaves behind.
         for slot in (0, 1):
             where, length = f"0x{slot:064x}", f"0x{MANY:064x}"
             await on.chain.rpc.request("anvil_setStorageAt", str(on.schedules.address), where, length)
         every = schedule("5s", payload=b"go", overlap="start")
         await on.me.send(on.schedules.create(creator, "single", every, LIMITS, now, ETHER))
-        waits = await on.inbox_size(on.me)
+        waits = await on.waiting(on.me)
         await on.me.send(CallContract(on.emitter, numbers(1)))
 
         async def both() -> bool:
             by_event = [one for one in await on.started() if one.initiator == waits.address]
             return len(by_event) == 1 and len(await on.started()) >= 4
 
-        await on.play_story.until("starts at certain times and for an event", both)
+        await on.play.until("starts at certain times and for an event", both)
 
 
 @pytest.mark.soak
@@ -226,19 +224,19 @@ async def test_a_stranger_s_schedule_that_never_pays_costs_an_aggregator_a_few_s
     deploy_released_schedules(monkeypatch)
     async with scene(SHORT) as on:
         # It may spend nothing, which only shows when it is to pay.
-        await on.inbox_size(on.third_party, Limits(1, LIMITS.max_gas_price_wei))
+        await on.waiting(on.stranger, Limits(1, LIMITS.max_gas_price_wei))
         await on.me.send(CallContract(on.emitter, numbers(0, 40)))
 
         async def are_started() -> bool:
             return len(await on.started()) >= MAX_UNPAID_STARTS
 
-        await on.play_story.until("some starts", are_started)
+        await on.play.until("some starts", are_started)
         await asyncio.sleep(20)
         assert len(await on.started()) == MAX_UNPAID_STARTS
-        own = await on.inbox_size(on.me)
+        own = await on.waiting(on.me)
         await on.me.send(CallContract(on.emitter, numbers(100, 10)))
 
         async def are_served() -> bool:
             return sum(one.initiator == own.address for one in await on.started()) == 10
 
-        await on.play_story.until("the creator's own", are_served)
+        await on.play.until("the creator's own", are_served)

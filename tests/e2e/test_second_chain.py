@@ -55,18 +55,18 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5, "redeliver_s": 0.5}
 class TwoChains:
     """A network with three operators and two aggregators, and a price feed on the second chain."""
 
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     remote: EvmRemoteDeliveries
     workflow: WorkflowId = field(init=False)
     feed: Address = field(init=False)
 
     @property
     def second(self) -> SecondChain:
-        assert self.play_story.network.second is not None
-        return self.play_story.network.second
+        assert self.play.network.second is not None
+        return self.play.network.second
 
     async def start(self, price: int) -> ExecutionId:
-        sender = TransactionSender(self.play_story.chain, self.play_story.admin)
+        sender = TransactionSender(self.play.chain, self.play.admin)
         receipt = await sender.send(ExecuteWorkflow(self.workflow, str(price).encode()))
         (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
         return started.execution_id
@@ -74,37 +74,37 @@ class TwoChains:
     async def execute(self, price: int) -> ExecutionId:
         """To its end at home."""
         execution = await self.start(price)
-        assert await self.play_story.until_ended(execution) is ExecutionStatus.COMPLETED
+        assert await self.play.until_ended(execution) is ExecutionStatus.COMPLETED
         return execution
 
     async def priced_by(self, spec: str) -> tuple[WorkflowId, Address]:
         """Register the workflow, and deploy a feed on the second chain for its first phase."""
-        admin, chain = self.play_story.network.deployment.admin, self.play_story.chain
+        admin, chain = self.play.network.deployment.admin, self.play.chain
         definition = load_workflow(spec).compile()
         trusted = str(self.remote.address), str(admin.address), definition.name
         code = load_contract("PriceFeed").creation(*trusted, 2, "ETH / USD")
         await deploy_once(self.remote.chain, TransactionSender(self.remote.chain, admin), code)
         # The feed rejects executions that started before its deployment, by the second chain's clock.
         if (lead_s := (await self.remote.chain.head()).timestamp - (await chain.head()).timestamp) > 0:
-            await self.play_story.network.anvil.request("evm_increaseTime", lead_s)
+            await self.play.network.anvil.request("evm_increaseTime", lead_s)
         there = Consumer(address_of_creation(code), chain_id=self.remote.chain_id)
         first, *rest = definition.phases
         made = await register(
             chain,
             TransactionSender(chain, admin),
             replace(definition, phases=(replace(first, remote_consumers=(there,)), *rest)),
-            deliveries=await open_deliveries(chain, self.play_story.config.chain),
-            reports=await open_reports(chain, self.play_story.config.chain),
+            deliveries=await open_deliveries(chain, self.play.config.chain),
+            reports=await open_reports(chain, self.play.config.chain),
         )
         return made.workflow_id, there.account
 
     async def name(self, confirmations: int = 0, gas_limit: int = 500_000) -> None:
         """Name the feed anew: so many blocks have to stand on a result, and it may use so much gas."""
-        reports = await open_reports(self.play_story.chain, self.play_story.config.chain)
+        reports = await open_reports(self.play.chain, self.play.config.chain)
         assert reports is not None
         there = Consumer(self.feed, gas_limit, self.remote.chain_id, confirmations)
         call = reports.build_set_consumer_call(self.workflow, PhaseIndex(0), self.remote.chain_id, there)
-        await TransactionSender(self.play_story.chain, self.play_story.admin).send(call)
+        await TransactionSender(self.play.chain, self.play.admin).send(call)
 
     async def answers(self) -> int:
         (answer,) = await self.remote.chain.view(load_contract("PriceFeed"), self.feed, "latestAnswer")
@@ -118,7 +118,7 @@ class TwoChains:
         async def is_there() -> bool:
             return await self.answers() == price
 
-        await self.play_story.until(f"the price {price} on the second chain", is_there)
+        await self.play.until(f"the price {price} on the second chain", is_there)
 
 
 @pytest.fixture
@@ -142,7 +142,7 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
     await two_chains.until(1_234)
 
     # An aggregator is killed, and the chain is away for a while: nothing waits at home.
-    await two_chains.play_story.network.aggregators[0].process.stop(at_once=True)
+    await two_chains.play.network.aggregators[0].process.stop(at_once=True)
     await two_chains.second.anvil.down(tmp_path / "state.json")
     await two_chains.execute(1_300)
     await asyncio.sleep(1.0)
@@ -154,7 +154,7 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
 async def test_a_released_contract_gets_a_finalized_result_after_all_agents_were_away(
     two_chains: TwoChains,
 ) -> None:
-    play, remote, network = two_chains.play_story, two_chains.remote, two_chains.play_story.network
+    play, remote, network = two_chains.play, two_chains.remote, two_chains.play.network
     terms = await EvmRemoteDeliveries(remote.chain, remote.address).terms()
     (is_ecdsa,) = await remote.read("isEcdsa")
     trusted = terms.source_chain, str(terms.reports), str(terms.verifier), is_ecdsa
@@ -189,7 +189,7 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     two_chains.workflow, two_chains.feed = await two_chains.priced_by(SETTLED)
     await two_chains.second.anvil.down(tmp_path / "state.json")
     execution = await two_chains.start(1_234)
-    play = two_chains.play_story
+    play = two_chains.play
 
     async def says_why() -> bool:
         told = [await play.chain.phase(execution, PhaseIndex(one)) for one in (0, 1)]
@@ -208,12 +208,12 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
     execution = await two_chains.execute(555)
 
     async def has_failed() -> bool:
-        url = two_chains.play_story.network.api_url
+        url = two_chains.play.network.api_url
         told = await asyncio.to_thread(fetch_remote_deliveries, url, execution, "")
         return any(one["tries"] for one in told)
 
-    await two_chains.play_story.until("a refusal", has_failed)
-    page = f"{two_chains.play_story.network.api_url}/console/executions/0x{execution.hex()}"
+    await two_chains.play.until("a refusal", has_failed)
+    page = f"{two_chains.play.network.api_url}/console/executions/0x{execution.hex()}"
     told = await asyncio.to_thread(fetch, Request(page), 10.0, 10.0)
     assert f"contract on chain {two_chains.remote.chain_id}: failing".encode() in told
     await two_chains.name()
@@ -221,7 +221,7 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
 
 
 async def test_what_the_first_chain_does_not_hold_has_no_effect_on_the_second(two_chains: TwoChains) -> None:
-    play, chain = two_chains.play_story, two_chains.play_story.chain
+    play, chain = two_chains.play, two_chains.play.chain
     # Somebody asks for a report of a phase that is still open, with a result of their choice.
     stopped = [node.process for node in play.network.aggregators]
     for one in stopped:
@@ -256,7 +256,7 @@ async def test_what_the_first_chain_does_not_hold_has_no_effect_on_the_second(tw
 
 
 async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chains: TwoChains) -> None:
-    network = two_chains.play_story.network
+    network = two_chains.play.network
     for one in network.aggregators:
         await two_chains.second.anvil.fund(one.account.address, 0)
     execution = await two_chains.execute(777)
@@ -270,8 +270,8 @@ async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chai
     assert json.loads(again.stdout)["gas used"] == 0
 
     # A program does the same.
-    other, chain = await two_chains.execute(779), two_chains.play_story.config.chain
-    urls, priced = two_chains.play_story.config.aggregators, load_workflow(SPEC)
+    other, chain = await two_chains.execute(779), two_chains.play.config.chain
+    urls, priced = two_chains.play.config.aggregators, load_workflow(SPEC)
     async with Client(
         chain.rpc_url, chain.state_machine, aggregators=urls, deliveries=chain.deliveries
     ) as client:
@@ -279,7 +279,7 @@ async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chai
             client.execution(priced, other), priced.phases[0], two_chains.remote.chain_id
         )
     data = load_contract("RemoteDeliveries").call("deliver", *signed)
-    payer = TransactionSender(two_chains.remote.chain, two_chains.play_story.admin)
+    payer = TransactionSender(two_chains.remote.chain, two_chains.play.admin)
     await payer.send(CallContract(two_chains.remote.address, data))
     assert await two_chains.answers() == 779
 

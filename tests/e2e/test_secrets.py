@@ -148,7 +148,7 @@ def spoil(file: Path, old: str, new: str) -> None:
 class Cast:
     """The nodes that it is about, each with secrets of its own."""
 
-    play_story: LocalNetworkDriver
+    play: LocalNetworkDriver
     endpoint: FaultyEndpoint
     told: NodeProcess
     """An agent whose password comes by its environment."""
@@ -176,7 +176,7 @@ def cast(play: LocalNetworkDriver, endpoint: FaultyEndpoint) -> Cast:
     sets = yaml.safe_load((told.log.parent / "config.yaml").read_text())["operator_sets"]
     sets[0]["bls_key"] = {"keystore": str(found.keystore), "password_env": VARIABLE}
     settings_of(told, operator_sets=sets)
-    settings_of(aggregator, api={"port": int(aggregator.announced)})
+    settings_of(aggregator, api={"port": int(aggregator.ready_text)})
     for process in (told, keyless, aggregator):
         guard(process, endpoint.url, play.network.nats.port)
     return found
@@ -190,10 +190,10 @@ async def work(cast: Cast, spec: str) -> dict[str, bytes]:
     await cast.told.start({**cast.environment, "PYTHONFAULTHANDLER": "1"})
     await cast.keyless.start()
     await cast.aggregator.start()
-    execution = await cast.play_story.execute(spec, b"x")
-    assert await cast.play_story.until_ended(execution) is ExecutionStatus.COMPLETED
-    shown = await asyncio.to_thread(said_by, cast.play_story)
-    agents = [node.process for node in cast.play_story.network.agents]
+    execution = await cast.play.execute(spec, b"x")
+    assert await cast.play.until_ended(execution) is ExecutionStatus.COMPLETED
+    shown = await asyncio.to_thread(said_by, cast.play)
+    agents = [node.process for node in cast.play.network.agents]
     for process in (cast.signer, cast.aggregator, *agents):
         shown |= await asyncio.to_thread(shown_by, process)
     return shown
@@ -201,11 +201,11 @@ async def work(cast: Cast, spec: str) -> dict[str, bytes]:
 
 async def suffer(cast: Cast) -> None:
     """Bus and chain fail under them; then they crash in the ways that leave cores behind."""
-    nats = cast.play_story.network.nats
+    nats = cast.play.network.nats
     cast.endpoint.errs = True
     await nats.kill()
-    await cast.play_story.until("a bus that is gone", told_by(cast.told, "bus connection lost"))
-    await cast.play_story.until("a chain that errs", told_by(cast.aggregator, "chain watcher waits"))
+    await cast.play.until("a bus that is gone", told_by(cast.told, "bus connection lost"))
+    await cast.play.until("a chain that errs", told_by(cast.aggregator, "chain watcher waits"))
     cast.endpoint.errs = False
     await nats.up()
     blows = ((cast.signer, signal.SIGABRT), (cast.told, signal.SIGSEGV), (cast.aggregator, signal.SIGABRT))
@@ -218,7 +218,7 @@ async def suffer(cast: Cast) -> None:
 
 async def fail_to_start(cast: Cast) -> None:
     """For every reason that has to do with a secret."""
-    given, bus = cast.environment, cast.play_story.network.nats.port
+    given, bus = cast.environment, cast.play.network.nats.port
     await refuses_to_start(cast.told, f"has no {VARIABLE}")
     await refuses_to_start(cast.told, "password is wrong", **{VARIABLE: cast.password + "?"})
     for process in (cast.told, cast.aggregator):

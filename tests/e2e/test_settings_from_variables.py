@@ -53,7 +53,7 @@ async def test_nodes_do_as_their_environment_says_and_handlers_see_nothing_of_it
         await aggregator.stop()
         port = await free_port()
         await aggregator.start({"HOURGLASS_API__PORT": str(port)})
-        assert aggregator.announced == str(port)
+        assert aggregator.ready_text == str(port)
 
         # Without this operator there is no quorum.
         execution = await play.execute(spec, b"x")

@@ -99,7 +99,7 @@ async def test_aggregators_keep_a_feed_on_each_chain_up_to_date_whoever_of_them_
                 now = [(await read_feed(one.chain, one.feed)).latest.time for one in made.places]
                 return all(later > earlier for earlier, later in zip(before, now, strict=True))
 
-            await made.play_story.until("a new price in both feeds", are_newer)
+            await made.play.until("a new price in both feeds", are_newer)
 
         await until_both_are_newer()
         (row,) = await made.command("status", f"0x{made.executions[0].hex()}")
@@ -108,8 +108,8 @@ async def test_aggregators_keep_a_feed_on_each_chain_up_to_date_whoever_of_them_
                 f"(kept up to date|about to be updated) in {one.feed} on chain {one.chain.chain_id}",
                 row["delivery"],
             )
-        network = made.play_story.network
-        workflow = (await made.play_story.phase(made.executions[0], 0)).workflow_id
+        network = made.play.network
+        workflow = (await made.play.phase(made.executions[0], 0)).workflow_id
         first = submission_order([one.account.address for one in network.aggregators], workflow, 0)[0]
         await next(one for one in network.aggregators if one.account.address == first).process.kill()
         await until_both_are_newer()

@@ -46,7 +46,7 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         until("the price in the feed", lambda: "5001.00" in done(shell, look_at_feed, feed))
         until(
             "its status",
-            lambda: f"kept up to date in {feed}" in shell.request("status", execution)[0]["delivery"],
+            lambda: f"kept up to date in {feed}" in shell.ask("status", execution)[0]["delivery"],
         )
         assert not done(shell, f"{by_hand} --once", feed), "its price is new enough"
 

@@ -52,7 +52,7 @@ def hand_over(machine: Machine, play: LocalNetworkDriver) -> None:
     settings = yaml.safe_load((aggregator.log.parent / "config.yaml").read_text())
     machine.put("/etc/hourglass/account.key", Path(settings["key"]["file"]).read_bytes(), AGGREGATOR)
     settings["key"]["file"] = "/etc/hourglass/account.key"
-    settings["api"]["port"] = int(aggregator.announced)
+    settings["api"]["port"] = int(aggregator.ready_text)
     write(machine, "/etc/hourglass/aggregator.yaml", settings, AGGREGATOR)
 
 

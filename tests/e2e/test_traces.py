@@ -26,21 +26,21 @@ async def test_one_trace_leads_from_the_contract_s_event_through_every_operator_
         # Nodes that stop tell at once what they have not told yet.
         nodes = (*play.network.agents, *play.network.aggregators)
         await asyncio.gather(*(node.process.stop() for node in nodes))
-        phases, answers = collector.log_fields("phase 0"), collector.log_fields("answer PhaseRequest")
+        phases, answers = collector.named("phase 0"), collector.named("answer PhaseRequest")
 
         assert {one.trace_id for one in collector.spans} == {execution.hex()[:32]}
         assert collector.orphans() == []
         assert {one.node for one in phases} == AGGREGATORS
-        requests = {one.span_id: one for one in collector.log_fields("publish PhaseRequest")}
+        requests = {one.span_id: one for one in collector.named("publish PhaseRequest")}
         assert {one.node for one in answers if one.parent_id in requests} == OPERATORS
         for step in ("check", "handler", "sign", "publish Attestation"):
-            assert {_above(one, answers).node for one in collector.log_fields(step)} == OPERATORS, step
-        heard = collector.log_fields("hear Attestation")
-        said = collector.log_fields("publish Attestation")
+            assert {_above(one, answers).node for one in collector.named(step)} == OPERATORS, step
+        heard = collector.named("hear Attestation")
+        said = collector.named("publish Attestation")
         assert {(_above(one, said).node, one.node) for one in heard} == {
             (o, a) for o in OPERATORS for a in AGGREGATORS
         }
-        sent = collector.log_fields("send SubmitPhaseResult")
+        sent = collector.named("send SubmitPhaseResult")
         receipts = [one for one in sent if "hourglass.transaction" in one.attributes]
         assert {_above(one, phases).node for one in receipts} <= AGGREGATORS
         assert receipts, "somebody has seen its transaction mined"

@@ -53,25 +53,23 @@ class Session:
             aggregators=addresses,
         )
         self.session = PhaseSession(terms, PACE)
-        self.on_message(SessionOpened())
+        self.hear(SessionOpened())
 
-    def on_message(self, event: Event, now: float = 0.0) -> None:
+    def hear(self, event: Event, now: float = 0.0) -> None:
         effects: Effects = self.session.receive(event, now)
         for wish in effects:
             if isinstance(wish, Certify):
                 points = bn254.points_of(wish.signatures)
                 made = certify(samples.TABLE, wish.message_hash, points, samples.BACKEND)
-                self.on_message(
-                    CertificateVerified(wish.slot, wish.digest, made, tuple(wish.signatures)), now
-                )
+                self.hear(CertificateVerified(wish.slot, wish.digest, made, tuple(wish.signatures)), now)
 
     def attest(self, result: bytes, operators: Sequence[int], tick: int = 0) -> None:
         slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick)).in_round(Round(0))
         for number in operators:
-            self.on_message(AttestationReceived(samples.attestation(number, result, slot)))
+            self.hear(AttestationReceived(samples.attestation(number, result, slot)))
 
-    def start_reverting(self, number: int, code: str) -> None:
-        self.on_message(RefusalReceived(samples.refusal(number, code)))
+    def refuse(self, number: int, code: str) -> None:
+        self.hear(RefusalReceived(samples.refusal(number, code)))
 
     def told(self) -> bytes:
         return json.dumps(snapshot(self.session), indent=1).encode()
@@ -79,7 +77,7 @@ class Session:
 
 def test_an_attempt_that_is_signed_outvoted_refused_and_late(same: Same) -> None:
     made = Session(samples.phase())
-    made.start_reverting(4, "handler_failed")
+    made.refuse(4, "handler_failed")
     made.attest(b"another", [3])
     same("snapshot-open.json", made.told())
     made.attest(b"result", [0, 1, 2])
@@ -91,32 +89,30 @@ def test_an_attempt_whose_deadline_has_passed(same: Same) -> None:
     made = Session(samples.phase())
     made.attest(b"odd", [0, 2, 4])
     made.attest(b"even", [1])
-    made.on_message(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)), samples.TIMEOUT_S + 1)
+    made.hear(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)), samples.TIMEOUT_S + 1)
     same("snapshot-late.json", made.told())
 
 
 def test_observations(same: Same) -> None:
     made = Session(samples.phase(PhaseType.COORDINATION))
     for number in (0, 2):
-        made.on_message(ObservationReceived(samples.observation_message(number, 5_000 + number)))
-    made.start_reverting(1, "handler_timeout")
+        made.hear(ObservationReceived(samples.observation_message(number, 5_000 + number)))
+    made.refuse(1, "handler_timeout")
     same("snapshot-observed.json", made.told())
 
 
 def test_ticks_certified_and_missed(same: Same) -> None:
     made = Session(samples.continuous())
-    made.on_message(ChainTimeAdvanced(samples.STARTED_AT))
+    made.hear(ChainTimeAdvanced(samples.STARTED_AT))
     made.attest(TickValue(False, (101).to_bytes(32, "big")).encode(), [0, 1, 2], tick=1)
-    made.on_message(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + samples.INTERVAL_S)), samples.INTERVAL_S)
+    made.hear(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + samples.INTERVAL_S)), samples.INTERVAL_S)
     slot = samples.OBSERVATION_SLOT.at_tick(Tick(2))
     data = TickValue(False, (102).to_bytes(32, "big")).encode()
     digest = observation_digest(slot, samples.SET, samples.INPUTS, data)
     signed = SignedObservation(samples.OPERATORS[3], data, sign_digest(samples.SECRETS[3], digest))
-    made.on_message(
-        ObservationReceived(Observation(slot, samples.SET, samples.INPUTS, signed)), samples.INTERVAL_S
-    )
-    made.on_message(
+    made.hear(ObservationReceived(Observation(slot, samples.SET, samples.INPUTS, signed)), samples.INTERVAL_S)
+    made.hear(
         ChainTimeAdvanced(ChainTime(samples.STARTED_AT + 2 * samples.INTERVAL_S)), 2 * samples.INTERVAL_S
     )
-    made.on_message(TimerFired(), 2 * samples.INTERVAL_S + 1)
+    made.hear(TimerFired(), 2 * samples.INTERVAL_S + 1)
     same("snapshot-ticks.json", made.told())

@@ -146,7 +146,7 @@ def test_honest_quorums_finish_every_workload_under_the_adversary(monkeypatch: p
     result = simulate(plan, seed)
     assert result.violations == ()
     assert {play.kind for play in result.counts.mutations} == MESSAGE_CODECS.keys()
-    assert result.counts.judged.keys() >= {
+    assert result.counts.checked_signatures.keys() >= {
         *("observation", "attestation", "speculative attestation"),
         *("tick observation", "tick attestation", "task", "report"),
     }

@@ -77,7 +77,11 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
 def test_one_block_takes_all_phases_and_the_consumer_acts_in_it() -> None:
     result, blocks = played()
     assert blocks == [1, 1, 1]
-    assert (result.counts.ahead, result.counts.speculation_discarded, result.counts.duplicates) == (1, 0, 0)
+    assert (result.counts.speculative, result.counts.speculation_discarded, result.counts.duplicates) == (
+        1,
+        0,
+        0,
+    )
 
 
 def test_a_new_stake_table_in_between_costs_a_block_and_no_attempt() -> None:
@@ -86,7 +90,7 @@ def test_a_new_stake_table_in_between_costs_a_block_and_no_attempt() -> None:
             network.ledger.publish_table(operator_set, tables[-1].operators)
 
     result, blocks = played(post)
-    assert (result.counts.ahead, result.counts.speculation_discarded) == (0, 1)
+    assert (result.counts.speculative, result.counts.speculation_discarded) == (0, 1)
     assert max(blocks) <= 5, "two blocks were mined with the tables"
 
 
@@ -103,7 +107,7 @@ def test_after_a_reorg_the_same_certificates_are_taken_again() -> None:
 
 def test_an_aggregator_that_withholds_what_it_has_certified_is_replaced_as_ever() -> None:
     async def kill_the_leader(network: SimulatedNetwork) -> None:
-        leads = [node for node in network.aggregators if node.inner.phases.ahead.executions]
+        leads = [node for node in network.aggregators if node.inner.phases.speculation.executions]
         assert len(leads) == 1
         leads[0].kill(1_000.0)
 
@@ -121,7 +125,7 @@ def test_where_nobody_can_foretell_a_phase_it_takes_a_block_of_its_own(
     monkeypatch.setattr(MemoryChain, "phases_after", unknown)
     result, blocks = played()
     assert blocks[:2] == [1, 2]
-    assert result.counts.ahead == 0
+    assert result.counts.speculative == 0
 
 
 @pytest.mark.parametrize(("earlier", "blocks_later"), [(1, 1), (5, 2)])

@@ -253,7 +253,7 @@ async def test_an_agent_told_to_stop_takes_nothing_new_and_signs_and_publishes_w
     # The threshold is all stake: without any one of them there is no result.
     leaving, node = network.agents[0], network.agent_nodes[network.operators[0]]
     async with asyncio.timeout(10 * PATIENCE):
-        while not node.under_way:
+        while not node.in_flight:
             await asyncio.sleep(0.01)
     node.stopping.set()
     status, told = await ask(node.port, "/readyz")
@@ -269,7 +269,7 @@ async def test_an_agent_told_to_stop_takes_nothing_new_and_signs_and_publishes_w
     GATE.may_end.set()
     await asyncio.wait_for(leaving, 10)
     assert await network.result(execution, answer) == 42
-    assert node.under_way == 0
+    assert node.in_flight == 0
 
 
 async def test_an_aggregator_told_to_stop_sees_its_transaction_through(network: MemoryNetwork) -> None:

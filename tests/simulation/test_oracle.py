@@ -86,7 +86,11 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
         oracle.fault_exposure[speculative.operator].slow_at = asyncio.get_running_loop().time()
         assert oracle.check(speculative) is None
         uninformed = Oracle(
-            oracle.history, frozenset(), oracle.broken, oracle.epoch, fault_exposure=oracle.fault_exposure
+            oracle.history,
+            frozenset(),
+            oracle.report_violation,
+            oracle.epoch,
+            fault_exposure=oracle.fault_exposure,
         )
         assert uninformed.check(speculative) is not None
 

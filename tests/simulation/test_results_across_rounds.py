@@ -67,7 +67,7 @@ def test_committed_operator_skips_round_0_after_losing_its_speculative_signature
         while not agent.disk.journal.attestations(slot):
             await asyncio.sleep(0.001)
         assert agent.disk.journal.attestations(slot)[0].slot.round == FIRST_SPECULATIVE_ROUND
-        (leader,) = (node for node in network.aggregators if node.inner.phases.ahead.executions)
+        (leader,) = (node for node in network.aggregators if node.inner.phases.speculation.executions)
         leader.kill(1_000.0)
         # The other aggregator must wait for the phase to start, and then ask for round 0.
         monkeypatch.setattr(MemoryChain, "phases_after", cannot_simulate)
@@ -85,7 +85,7 @@ def test_coordination_completes_in_its_first_attempt_after_another_speculative_v
 ) -> None:
     async def script(network: SimulatedNetwork) -> None:
         for agent in network.agents:
-            agent.handler_s = 2.0
+            agent.handler_delay_s = 2.0
         execution = await start(network)
         slot, phase = first_attempt(execution, 0), network.ledger.newest.state.executions[execution].phase(0)
         started = phase.started

@@ -29,7 +29,7 @@ def have_ticks(world: SimulatedNetwork, phase: Phase) -> bool:
 
 def worked(world: SimulatedNetwork, aggregator: int) -> set[Phase]:
     """Those without ticks, which all aggregators work."""
-    known = world.aggregators[aggregator].inner.phases.known()
+    known = world.aggregators[aggregator].inner.phases.all_drivers()
     slots = [driver.session.terms.slot for driver in known]
     phases = {(slot.execution_id, slot.phase_index) for slot in slots}
     return {phase for phase in phases if not have_ticks(world, phase)}

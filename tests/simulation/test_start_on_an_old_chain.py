@@ -89,13 +89,15 @@ def test_a_new_phase_is_worked_at_once_and_then_all_that_was_open_before(most_bl
             async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
                 new = await old.world.execute(old.workflow, b"new")
                 async with asyncio.timeout(START_S):
-                    await aggregator.until_asked(new, FIRST)
-                assert endpoint.asked.total() <= MOST_REQUESTS
+                    await aggregator.wait_for_request(new, FIRST)
+                assert endpoint.request_counts.total() <= MOST_REQUESTS
                 async with asyncio.timeout(86_400):
-                    await aggregator.until_asked(old.goes_on, SECOND)
-                    await aggregator.until_asked(old.waits, FIRST)
+                    await aggregator.wait_for_request(old.goes_on, SECOND)
+                    await aggregator.wait_for_request(old.waits, FIRST)
                 days = 86_400 / BLOCK_S / most_blocks
-                assert endpoint.asked["events"] <= 20 + 1.3 * days, "the newest first, and none twice"
+                assert endpoint.request_counts["events"] <= 20 + 1.3 * days, (
+                    "the newest first, and none twice"
+                )
 
     run_simulated(main, 0)
 
@@ -107,14 +109,14 @@ def test_what_is_known_in_the_end_is_what_a_whole_read_gives() -> None:
             async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
                 source = aggregator.node.phases.source
                 assert isinstance(source, PhaseSource)
-                await aggregator.until_asked(old.waits, FIRST)
+                await aggregator.wait_for_request(old.waits, FIRST)
                 while not source.history.is_backfilled:
                     await asyncio.sleep(60)
                 found, expected = source.history, old.whole()
                 assert list(found.executions.items()) == list(expected.executions.items())
                 assert (found.running, found.events) == (expected.running, expected.events)
                 assert found.names == expected.names
-                assert endpoint.asked["events"] < 1.1 * BLOCKS / 10_000
+                assert endpoint.request_counts["events"] < 1.1 * BLOCKS / 10_000
 
     run_simulated(main, 0)
 
@@ -126,7 +128,7 @@ def test_a_phase_that_opens_in_an_execution_from_before_the_start_is_worked_at_o
             async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
                 await old.world.send(await old.world.submission(old.waits, FIRST, b"the first"))
                 async with asyncio.timeout(START_S):
-                    await aggregator.until_asked(old.waits, SECOND)
+                    await aggregator.wait_for_request(old.waits, SECOND)
                 for number in (1, 2):
                     # A reorg that reaches behind the start: what is worked goes on.
                     old.ledger.reorg(1, keep_transactions=True, grow=number)

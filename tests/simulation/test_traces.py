@@ -56,10 +56,10 @@ async def test_an_execution_is_one_trace_from_its_events_to_its_receipts() -> No
         for step, phases in {"handler": {0, 1}, "reduce": {0}, "sign": {0, 1}}.items():
             told = {
                 (one.attributes["hourglass.operator"], one.attributes["hourglass.phase"])
-                for one in collector.log_fields(step)
+                for one in collector.named(step)
             }
             assert told == {(who, phase) for who in operators for phase in phases}, step
-        sent = collector.log_fields("send SubmitPhaseResult")
+        sent = collector.named("send SubmitPhaseResult")
         assert {
             one.attributes["hourglass.phase"] for one in sent if "hourglass.transaction" in one.attributes
         } == {0, 1}
@@ -93,7 +93,7 @@ async def test_waiting_for_a_condition_is_told_once_however_often_it_is_looked_a
                 while len(network.hub.streams[RESPONSES.name].messages) < 5:
                     await asyncio.sleep(0.01)
             assert network.refusals(execution) == ["condition_unmet"]
-        (waiting,) = collector.log_fields("condition")
+        (waiting,) = collector.named("condition")
         assert waiting.attributes["hourglass.reason"] == "condition_unmet"
         assert not waiting.failed, "it is nobody's fault"
 

@@ -50,7 +50,7 @@ async def test_an_unsigned_certificate_does_not_keep_honest_nodes_from_completin
         execution = await network.execute()
         request = await with_unsigned_certificate(network.chain, await network.chain.execution(execution))
         await publish(MemoryBus(network.hub), request)
-        await until(lambda: all(agent.duties and not agent.under_way for agent in agents))
+        await until(lambda: all(agent.duties and not agent.in_flight for agent in agents))
         await network.restart_aggregators()
         assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
         assert "built_on_another" not in network.refusals(execution)
@@ -75,7 +75,7 @@ async def test_agents_observe_a_stream_only_if_its_creator_authorized_the_start(
             return
         await until(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)
         assert not ticks
-        assert not any(agent._looks for agent in agents), "no tick is scheduled"
+        assert not any(agent._timers for agent in agents), "no tick is scheduled"
 
 
 async def test_rejected_requests_leave_nothing_in_an_agent():
@@ -93,8 +93,8 @@ async def test_rejected_requests_leave_nothing_in_an_agent():
         ]
         for request in forged:
             await publish(MemoryBus(network.hub), request)
-        await until(lambda: sum(agent.refused.values()) == len(forged) and not agent.under_way)
-        assert not any([agent.duties, agent._unconfirmed, agent._tasks_of, agent.io._speculation_bases])
+        await until(lambda: sum(agent.refusal_counts.values()) == len(forged) and not agent.in_flight)
+        assert not any([agent.duties, agent._unconfirmed, agent._task_counts, agent.io._speculation_bases])
 
 
 async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an_event():

@@ -52,7 +52,7 @@ async def test_what_keeps_a_whole_phase_from_its_result_is_named_and_before_that
         for story in STORIES:
             await stage.settle()
             stage.answers.clear()
-            answer = await story.log_event(stage)
+            answer = await story.tell(stage)
             named[story.what] = answer.cause
             assert {one.cause for one in stage.answers} <= NOT_YET | {story.cause}, story.what
     assert named == {story.what: story.cause for story in STORIES}
@@ -64,7 +64,7 @@ async def test_of_a_series_the_missed_ticks_are_named_with_who_was_missing_in_wh
         await stage.until_up()
         for story in SERIES:
             stage.answers.clear()
-            answer = await story.log_event(stage)
+            answer = await story.tell(stage)
             assert answer.cause is story.cause, story.what
             assert by_tick(answer, stage) == story.missing, story.what
             assert answer.verdict is not None

@@ -123,7 +123,7 @@ class _Flow:
             case ast.Dict():
                 return _union(map(self._item, node.keys, node.values))
             case ast.Call():
-                return self._check_call(node)
+                return self._call(node)
             case ast.IfExp():
                 self.keys(node.test)
                 return self.keys(node.body) | self.keys(node.orelse)
@@ -199,7 +199,7 @@ class _Flow:
                 for part in parts:
                     self._assign(part, keys)
 
-    def _check_call(self, call: ast.Call) -> Keys:
+    def _call(self, call: ast.Call) -> Keys:
         positional = [self.keys(argument) for argument in call.args]
         named = {keyword.arg or "": self.keys(keyword.value) for keyword in call.keywords}
         passed = _union(positional)

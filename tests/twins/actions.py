@@ -72,7 +72,7 @@ class Rest:
 class Register:
     definition: WorkflowDefinition
     own_source: bool
-    for_account: Who = Who.ADMIN
+    by: Who = Who.ADMIN
     value_wei: int = 0
 
 
@@ -83,7 +83,7 @@ class StoreHashes:
     workflow: int
     """From the newest on."""
     phases: frozenset[int]
-    for_account: Who
+    by: Who
     first: Register | None
     """Then the workflow runs, too: a story would seldom come to all three by itself."""
 
@@ -93,7 +93,7 @@ class Execute:
     workflow: int
     """From the newest on."""
     payload: int = 5
-    for_account: Who = Who.ADMIN
+    by: Who = Who.ADMIN
     value_wei: int = 0
 
 
@@ -113,7 +113,7 @@ class Pull:
 
     phase: int
     data: Data
-    for_account: Who
+    by: Who
     when: When
 
 
@@ -126,7 +126,7 @@ class TimeOut:
 @dataclass(frozen=True, slots=True)
 class Cancel:
     execution: int
-    for_account: Who
+    by: Who
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,7 @@ class Pause:
     """Or its end."""
 
     paused: bool
-    for_account: Who
+    by: Who
     lasts: int
     """So many more actions, then the admin ends it."""
 

@@ -102,7 +102,7 @@ class Pair:
         time = ChainTime(self.now + gap_s)
         expected = await self._on_twin(call, account, gap_s)
         data = calldata(self.real.machine, call)
-        output, logs = await self._wait_for_receipt(
+        output, logs = await self._mined(
             time, [(account, str(self.real.state_machine), data, value_of(call))]
         )
         succeeded, bytes_ = output
@@ -140,18 +140,16 @@ class Pair:
         assert receipt.succeeded == (refusal is None)
         return Answer(refusal, tuple(one.event for one in receipt.events))
 
-    async def wait_for_head(self) -> None:
+    async def rest(self) -> None:
         """Let a second pass, by one block."""
-        await self._wait_for_receipt(ChainTime(self.now + 1), [])
+        await self._mined(ChainTime(self.now + 1), [])
         self.ledger.mine()
 
     async def upgrade(self) -> None:
         """Replace the contract by itself: nothing may change."""
         data = self.real.machine.call("upgradeToAndCall", str(self.deployment.implementation), b"")
         time = ChainTime(self.now + 1)
-        (succeeded, _), _ = await self._wait_for_receipt(
-            time, [(self.admin, str(self.real.state_machine), data, 0)]
-        )
+        (succeeded, _), _ = await self._mined(time, [(self.admin, str(self.real.state_machine), data, 0)])
         assert succeeded
         self.ledger.mine()
 
@@ -165,13 +163,13 @@ class Pair:
             calls.append(self.table.call("setWeights", which, str(member.operator), list(row)))
         calls.append(self.table.call("publishTable", which))
         to = str(self.deployment.operator_table)
-        (succeeded, _), _ = await self._wait_for_receipt(
+        (succeeded, _), _ = await self._mined(
             ChainTime(self.now + 1), [(self.admin, to, data, 0) for data in calls]
         )
         assert succeeded
         self.ledger.publish_table(operator_set, operator_rows(operator_set, weights), staleness_s)
 
-    async def _wait_for_receipt(
+    async def _mined(
         self, time: ChainTime, calls: Sequence[tuple[Account, str, bytes, int]]
     ) -> tuple[tuple[bool, bytes], list[dict[str, Any]]]:
         """One block of these calls: whether the last succeeded, what it gave back, and its logs."""

@@ -98,20 +98,20 @@ class Story:
     workflows: list[WorkflowId] = field(default_factory=list)
     executions: list[tuple[ExecutionId, int]] = field(default_factory=list)
     """With their number of phases."""
-    scan_events: Counter[str] = field(default_factory=Counter)
+    happened: Counter[str] = field(default_factory=Counter)
     """Events and refusals, by name."""
-    message_for: int = 0
+    told: int = 0
     pause_ends: int = 0
 
-    async def log_event(self, definition: WorkflowDefinition, told: Sequence[Action]) -> None:
+    async def tell(self, definition: WorkflowDefinition, told: Sequence[Action]) -> None:
         """From a workflow and a run of it on."""
         await self.pair.reset()
-        for action in (Register(definition, True), Execute(0, for_account=Who.STRANGER), *told):
-            if self.pair.ledger.newest.state.paused and self.message_for >= self.pause_ends:
-                await self._check_call(SetPaused(False), Who.ADMIN)
+        for action in (Register(definition, True), Execute(0, by=Who.STRANGER), *told):
+            if self.pair.ledger.newest.state.paused and self.told >= self.pause_ends:
+                await self._call(SetPaused(False), Who.ADMIN)
             await self.do(action)
             await self.pair.compare(self.executions[-RECENT:])
-            self.message_for += 1
+            self.told += 1
         await self.pair.compare(self.executions)
         for workflow in self.workflows:
             await self.pair.compare_workflow(workflow)
@@ -119,26 +119,26 @@ class Story:
     async def do(self, action: Action) -> None:
         match action:
             case Rest():
-                await self.pair.wait_for_head()
+                await self.pair.rest()
             case Register(definition, own_source, by, value_wei):
                 sources = (THIRD_PARTY.address,) if own_source else ()
-                await self._check_call(RegisterWorkflow(definition, sources, value_wei), by)
+                await self._call(RegisterWorkflow(definition, sources, value_wei), by)
             case Execute(workflow, payload, by, value_wei):
                 which = NOBODYS if workflow == NOBODY else _nth(self.workflows[::-1], workflow)
-                await self._check_call(ExecuteWorkflow(which, bytes(payload), value_wei), by)
+                await self._call(ExecuteWorkflow(which, bytes(payload), value_wei), by)
             case StoreHashes(workflow, phases, by, first):
                 if first is not None:
                     await self.do(first)
                 which = NOBODYS if workflow == NOBODY else _nth(self.workflows[::-1], workflow)
-                await self._check_call(StoreHashesOnly(which, frozenset(map(PhaseIndex, phases))), by)
+                await self._call(StoreHashesOnly(which, frozenset(map(PhaseIndex, phases))), by)
                 if first is not None:
                     await self.do(NEXT_RUN)
             case Cancel(execution, by):
                 known, _ = _nth(self.executions[::-1], execution)
-                await self._check_call(CancelExecution(NOBODYS_RUN if execution == NOBODY else known), by)
+                await self._call(CancelExecution(NOBODYS_RUN if execution == NOBODY else known), by)
             case Pause(paused, by, lasts):
-                await self._check_call(SetPaused(paused), by)
-                self.pause_ends = self.message_for + lasts
+                await self._call(SetPaused(paused), by)
+                self.pause_ends = self.told + lasts
             case Upgrade():
                 await self.pair.upgrade()
             case Republish(operator_set, weights, staleness_s, then):
@@ -146,9 +146,9 @@ class Story:
                 if then is not None:
                     await self.do(then)
             case _:
-                await self._execute(action)
+                await self._work(action)
 
-    async def _execute(self, action: Work) -> None:
+    async def _work(self, action: Work) -> None:
         if not any(one.open_phases for one in self.pair.ledger.newest.state.executions.values()):
             # Nothing could come of it: the story goes on with another execution.
             await self.do(NEXT_RUN)
@@ -156,13 +156,13 @@ class Story:
         gap_s = self._gap(action.when, execution, view)
         match action:
             case TimeOut():
-                await self._check_call(CheckPhaseTimeout(execution, index), Who.STRANGER, gap_s)
+                await self._call(CheckPhaseTimeout(execution, index), Who.STRANGER, gap_s)
             case Pull(_, data, by, _):
                 given = self._data(data, execution, index, view)
-                await self._check_call(Trigger(execution, index, given), by, gap_s)
+                await self._call(Trigger(execution, index, given), by, gap_s)
             case Submit():
                 call = await self._submission(action, execution, index, view)
-                await self._check_call(call, Who.STRANGER, gap_s)
+                await self._call(call, Who.STRANGER, gap_s)
 
     async def _suited(self, action: Work) -> tuple[Work, Target]:
         """With a small number the action, or what suits better, and a phase that it suits; else any, or none."""
@@ -199,16 +199,16 @@ class Story:
             case TimeOut():
                 return status in OPEN
 
-    async def _check_call(self, call: Call, by: Who, gap_s: int = 1) -> None:
+    async def _call(self, call: Call, by: Who, gap_s: int = 1) -> None:
         account = self.pair.admin if by is Who.ADMIN else THIRD_PARTY
         answer = await self.pair.perform(call, account, gap_s)
         await self._note(answer)
 
     async def _note(self, answer: Answer) -> None:
         if answer.refusal is not None:
-            self.scan_events[answer.refusal[0]] += 1
+            self.happened[answer.refusal[0]] += 1
         for event in answer.events:
-            self.scan_events[type(event).__name__] += 1
+            self.happened[type(event).__name__] += 1
             match event:
                 case WorkflowRegistered(workflow_id):
                     self.workflows.append(workflow_id)

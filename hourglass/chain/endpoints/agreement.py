@@ -25,8 +25,8 @@ class Vote(Generic[V]):
     name: str
     """The endpoint's name without secrets."""
     ballot: str
-    answer: Any
-    refusal: RpcRefusedError | None = None
+    response: Any
+    revert_error: RpcRefusedError | None = None
     """The error if the contract call reverted. A revert counts as a vote like any other response."""
 
 
@@ -90,7 +90,7 @@ def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
     ballot, _ = ballot_for(receipt, comparable_receipt)
     if ballot.startswith(MALFORMED):
         return receipt
-    agreeing = sorted((vote.answer for vote in votes if vote.ballot == ballot), key=rollup_fee)
+    agreeing = sorted((vote.response for vote in votes if vote.ballot == ballot), key=rollup_fee)
     return agreeing[(len(agreeing) - 1) // 2]
 
 

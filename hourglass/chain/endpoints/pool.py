@@ -346,7 +346,7 @@ class EndpointPool:
         for a block number.
         """
         votes = await self._collect_at_least(self.quorum, partial(self._vote, request, voted=voted))
-        known = [vote for vote in votes if vote.answer is not None]
+        known = [vote for vote in votes if vote.response is not None]
         if len(known) < self.quorum:
             return None
         agreed = self._resolve_votes(known, f"{request[0]} of {request[1]}")
@@ -471,9 +471,9 @@ class EndpointPool:
         for vote in dissenting:
             detail = f"{vote.name} against {against}, on {request_description}."
             self._mark_unhealthy(vote.voter, Reason.ENDPOINTS_DISAGREE, detail)
-        if agreed[0].refusal is not None:
-            raise agreed[0].refusal
-        return agreed[0].answer
+        if agreed[0].revert_error is not None:
+            raise agreed[0].revert_error
+        return agreed[0].response
 
     def _no_quorum_error(self, count: int, refusals: Sequence[RpcRefusedError] = ()) -> ChainError:
         detail = (

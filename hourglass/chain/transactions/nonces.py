@@ -125,7 +125,7 @@ class NonceAction(Enum):
 class NonceTracker:
     """Tracks the pending nonces of one account. All times are monotonic, in seconds."""
 
-    patience_s: float = 30.0
+    fee_bump_after_s: float = 30.0
     """Seconds that a transaction may stay pending before its fees are raised."""
     settle_s: float = 12.0
     """Seconds that a nonce must be consumed without a receipt before it is attributed to another sender. The delay
@@ -278,14 +278,14 @@ class NonceTracker:
 
         The wait is limited to `patience_s`, because that transaction may never be mined.
         """
-        recent = now - 10 * self.patience_s
+        recent = now - 10 * self.fee_bump_after_s
         self._deferred = [entry for entry in self._deferred if entry[1] > recent][-MAX_REMEMBERED_NONCES:]
         purposes = _purposes(call)
         since = next((since for entry, since in self._deferred if entry == purposes), None)
         if since is None:
             self._deferred.append((purposes, now))
             return True
-        return now - since < self.patience_s
+        return now - since < self.fee_bump_after_s
 
     # ── Pending actions ───────────────────────────────────────────────────────────────────────────────
 
@@ -325,7 +325,7 @@ class NonceTracker:
             return NonceAction.MISSING
         sent = tracked.transactions
         is_abandoned = tracked.call is None and bool(sent) and sent[-1].call is not None
-        if tracked.nonce == self.mined and (is_abandoned or now - tracked.since >= self.patience_s):
+        if tracked.nonce == self.mined and (is_abandoned or now - tracked.since >= self.fee_bump_after_s):
             return NonceAction.STUCK
         return None
 

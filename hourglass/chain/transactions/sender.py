@@ -101,7 +101,7 @@ class TransactionSender:
             chain,
             account,
             timeout_s=config.transaction_timeout_s,
-            nonces=NonceTracker(patience_s=config.transaction_patience_s),
+            nonces=NonceTracker(fee_bump_after_s=config.transaction_patience_s),
             spending=Spending(
                 max_fee_gwei=config.max_fee_gwei,
                 budget=Budget(_in_wei(config.budget_ether_per_day)),

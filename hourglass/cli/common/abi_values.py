@@ -56,14 +56,14 @@ def parse_value(kind: AbiType, text: str) -> Any:
 @dataclass(slots=True)
 class _ValueParser:
     text: str
-    at: int = 0
+    position: int = 0
 
     def parse(self, kind: AbiType) -> Any:
         """Parse the whole text as one value."""
         value = self._parse_value(kind)
         self._skip_whitespace()
-        if self.at != len(self.text):
-            raise ValueError(f"unexpected text at the end: {self.text[self.at :]!r}")
+        if self.position != len(self.text):
+            raise ValueError(f"unexpected text at the end: {self.text[self.position :]!r}")
         return value
 
     def _parse_value(self, kind: AbiType) -> Any:
@@ -91,35 +91,35 @@ class _ValueParser:
                 self._expect(",")
             values.append(value(len(values)))
             self._skip_whitespace()
-        self.at += 1
+        self.position += 1
         return values
 
     def _read_token(self) -> str:
         if (quote := self._peek()) in QUOTES:
-            end = self.text.find(quote, self.at + 1)
+            end = self.text.find(quote, self.position + 1)
             if end < 0:
                 raise ValueError(f"the closing quote {quote} is missing")
-            value, self.at = self.text[self.at + 1 : end], end + 1
+            value, self.position = self.text[self.position + 1 : end], end + 1
             return value
-        start = self.at
-        while self.at < len(self.text) and self.text[self.at] not in DELIMITERS:
-            self.at += 1
-        return self.text[start : self.at].strip()
+        start = self.position
+        while self.position < len(self.text) and self.text[self.position] not in DELIMITERS:
+            self.position += 1
+        return self.text[start : self.position].strip()
 
     def _expect(self, character: str) -> None:
         self._skip_whitespace()
         if self._peek() != character:
-            raise ValueError(f"{character!r} is missing at {self.text[self.at :] or 'the end'!r}")
-        self.at += 1
+            raise ValueError(f"{character!r} is missing at {self.text[self.position :] or 'the end'!r}")
+        self.position += 1
 
     def _peek(self) -> str:
-        if self.at >= len(self.text):
+        if self.position >= len(self.text):
             raise ValueError("the value is incomplete")
-        return self.text[self.at]
+        return self.text[self.position]
 
     def _skip_whitespace(self) -> None:
-        while self.at < len(self.text) and self.text[self.at].isspace():
-            self.at += 1
+        while self.position < len(self.text) and self.text[self.position].isspace():
+            self.position += 1
 
 
 def _parse_scalar(name: str, word: str) -> Any:

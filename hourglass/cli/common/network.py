@@ -128,7 +128,7 @@ def _check_secrets(path: Path, given: "RawSettings", settings: "NetworkConfig") 
         is_inside = reference.file is not None and reference.file.resolve().is_relative_to(own_folder)
         if not is_inside and not is_trusted(path):
             raise untrusted_file_error(
-                f"{given.nearest_origin(reference.setting)}: `{format_setting_path(reference.setting)}` names {reference.what}.",
+                f"{given.nearest_origin(reference.setting)}: `{format_setting_path(reference.setting)}` names {reference.description}.",
                 path,
             )
 

@@ -29,7 +29,7 @@ CLEANUP_TIMEOUT_S = 10.0
 class ShutdownRequest:
     """A graceful shutdown request, with the time that the node has to drain its work."""
 
-    asked: asyncio.Event = field(default_factory=asyncio.Event)
+    requested: asyncio.Event = field(default_factory=asyncio.Event)
     grace_s: float = 0.0
     """The drain timeout in seconds. It is 0 until the node has started, because there is nothing to drain before then.
     """
@@ -69,10 +69,10 @@ async def run_until_signal(
     supervisor = asyncio.current_task()
 
     def handle() -> None:
-        if stop is None or stop.asked.is_set():
+        if stop is None or stop.requested.is_set():
             end()
         else:
-            stop.asked.set()
+            stop.requested.set()
             loop.call_later(stop.grace_s, end)
 
     def end() -> None:

@@ -16,7 +16,7 @@ class SecretReference:
     """A setting that references a possibly secret resource outside the settings file."""
 
     setting: SettingPath
-    what: str
+    description: str
     file: Path | None = None
 
 

@@ -84,7 +84,7 @@ class DeployedConsumer:
     address: Address
     gas_used: int
     """The gas used by the deployment, or 0 if the contract already existed."""
-    since: int = 0
+    not_before: int = 0
     """The contract accepts only results of executions that started at or after this Unix time."""
     previous_consumers: tuple[Address, ...] = ()
     """Other contracts of the same type to which the registered workflow currently delivers results."""
@@ -150,7 +150,7 @@ class ConsumerDeployer:
             # The address is deterministic, so a third party may have deployed the contract earlier.
             print_note(
                 "The contract already exists. Nothing was sent. It accepts results of executions started since "
-                f"{format_timestamp(deployed.since)}; to exclude all executions so far, call its `ignoreEarlier()`."
+                f"{format_timestamp(deployed.not_before)}; to exclude all executions so far, call its `ignoreEarlier()`."
             )
         for other in deployed.previous_consumers:
             print_note(

@@ -108,7 +108,7 @@ async def check_state_machine(resources: NodeResources) -> AsyncIterator[CheckRe
             Reason.WRONG_CHAIN
         }
         if is_reported and "`chain.eigenlayer" not in str(error):
-            raise ResourceUnavailableError(resources.chain.what) from error
+            raise ResourceUnavailableError(resources.chain.label) from error
         raise
     await chain.require_table_source()
     await open_mailbox(chain, resources.network_settings.chain)

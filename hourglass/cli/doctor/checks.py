@@ -134,7 +134,7 @@ def unreported_failures(
     return [
         replace(
             CheckResult.from_error(resource.outcome, CheckStatus.STOPS),
-            check=resource.what.removeprefix("the "),
+            check=resource.label.removeprefix("the "),
         )
         for resource in used
         if isinstance(resource.outcome, HourglassError)

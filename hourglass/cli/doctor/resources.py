@@ -38,13 +38,13 @@ class ResourceUnavailableError(Exception):
 class OpenedResource(Generic[T]):
     """A resource such as the keys or a connection, or the error that occurred when opening it."""
 
-    what: str
+    label: str
     outcome: T | HourglassError
 
     def get(self) -> T:
         """Return the resource. Raises OutOfReachError if it could not be opened."""
         if isinstance(self.outcome, HourglassError):
-            raise ResourceUnavailableError(self.what)
+            raise ResourceUnavailableError(self.label)
         return self.outcome
 
     def get_or_raise_cause(self) -> T:

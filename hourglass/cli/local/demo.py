@@ -131,7 +131,11 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
                 events_task.cancel()
                 display_task.cancel()
         for name in sorted(
-            {network.name_of(address) for progress in display.seen.values() for address in progress.outvoted}
+            {
+                network.name_of(address)
+                for progress in display.progress.values()
+                for address in progress.outvoted
+            }
         ):
             message = "signed another value than the quorum; the phases completed without it."
             out.print(parse_markup(f"\n[red]{escape(name)}[/red] {message}"))
@@ -145,7 +149,7 @@ class ExecutionDisplay:
     network: "NetworkConfig"
     workflow: "Workflow"
     executions: list[ExecutionId] = field(default_factory=list)
-    seen: dict[ExecutionId, ExecutionProgress] = field(default_factory=dict)
+    progress: dict[ExecutionId, ExecutionProgress] = field(default_factory=dict)
     _ended: set[ExecutionId] = field(default_factory=set)
 
     async def draw(self, live: Live, name_of: Callable[[str], str]) -> None:
@@ -156,7 +160,8 @@ class ExecutionDisplay:
                 if execution_id in self.executions and execution_id not in self._ended:
                     await self._refresh(state)
             live.update(
-                Group(*(progress_lines(progress, name_of) for progress in self.seen.values())), refresh=True
+                Group(*(progress_lines(progress, name_of) for progress in self.progress.values())),
+                refresh=True,
             )
             await asyncio.sleep(REFRESH_S)
 
@@ -175,7 +180,7 @@ class ExecutionDisplay:
             state, self.log.for_executions({execution}).events, workflow.definition, self.log.now
         )
         aggregator_rows = await asyncio.to_thread(fetch_phase_reports, self.network, execution)
-        self.seen[execution] = ExecutionProgress(
+        self.progress[execution] = ExecutionProgress(
             self.workflow.name, f"0x{execution.hex()}", rows, aggregator_rows, self.workflow.phases
         )
         if state.status is not ExecutionStatus.RUNNING:

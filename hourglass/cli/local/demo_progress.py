@@ -38,19 +38,19 @@ class ExecutionProgress:
     name: str
     id: str
     rows: Sequence[StatusRow]
-    known: Sequence[StatusRow]
+    aggregator_rows: Sequence[StatusRow]
     phases: Sequence[Phase[Any]]
     """The workflow's phases."""
 
     @property
     def outvoted(self) -> set[str]:
         """The addresses of operators that signed a different value than the quorum."""
-        return {address for phase in self.known for address in _outvoted_operators(phase)}
+        return {address for phase in self.aggregator_rows for address in _outvoted_operators(phase)}
 
 
 def progress_lines(execution: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
     """Render an execution as a panel with one line per phase."""
-    aggregator_rows = by_phase(execution.known)
+    aggregator_rows = by_phase(execution.aggregator_rows)
     table = Table.grid(padding=(0, 1))
     for row in execution.rows:
         table.add_row(

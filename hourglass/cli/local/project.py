@@ -49,11 +49,11 @@ class LocalProject:
         await self._run_story_hook("prepare", network)
 
     async def play_story(self, network: "LocalNetwork") -> None:
-        """Run `play_story` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
+        """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
         await self._run_story_hook("play", network)
 
     async def try_play_story(self, network: "LocalNetwork") -> None:
-        """Run `play_story` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
+        """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
         try:
             await self.play_story(network)
         except HourglassError as error:

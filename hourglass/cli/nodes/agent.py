@@ -76,4 +76,4 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
 
         watched = WatchedChains(deliveries, remotes)
         connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators)
-        await run_agent(config, connections, ready, stop.asked)
+        await run_agent(config, connections, ready, stop.requested)

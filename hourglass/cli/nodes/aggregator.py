@@ -120,7 +120,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             schedules=schedules,
             schedule_creations=None if schedules is None else schedules.creations,
         )
-        await run_aggregator(config, chain, bus, account, ready, contracts, stop.asked, extensions)
+        await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)
 
 
 @asynccontextmanager

@@ -37,7 +37,9 @@ def show_(journal: JournalPath, output: Output = Format.table) -> None:
             {
                 "attestations": attested,
                 "observations": observed,
-                "in use until": "never" if opened.alive is None else format_timestamp(opened.alive),
+                "in use until": "never"
+                if opened.last_heartbeat is None
+                else format_timestamp(opened.last_heartbeat),
                 "vouches from": format_timestamp(opened.watermark),
             },
         )

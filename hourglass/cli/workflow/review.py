@@ -47,7 +47,7 @@ class WorkflowReview:
     findings: Sequence[Finding]
     network: NetworkConfig | None = None
     creator: Address | None = None
-    answers: RegistrationReview | None = None
+    network_review: RegistrationReview | None = None
     starts: int = 0
     """The number of schedules that the workflow's code declares, including event-driven ones."""
     tolerances: Mapping[int, StakeTolerance] = field(default_factory=dict)
@@ -86,7 +86,7 @@ async def review_workflow(
         findings=[*findings, *network_review.findings],
         network=network,
         creator=creator_address,
-        answers=network_review,
+        network_review=network_review,
     )
 
 
@@ -200,7 +200,7 @@ def offline_findings(
 
 def as_json(report: WorkflowReview) -> dict[str, Any]:
     """Convert a review to the JSON output of `workflow validate`."""
-    network_review = report.answers
+    network_review = report.network_review
     return {
         "workflow": report.name,
         "valid": not report.count("error"),
@@ -220,7 +220,7 @@ def as_json(report: WorkflowReview) -> dict[str, Any]:
 def _phases_as_json(report: WorkflowReview) -> list[dict[str, Any]]:
     if report.definition is None:
         return []
-    network_review = report.answers
+    network_review = report.network_review
     return [
         {
             "phase": index,
@@ -289,8 +289,10 @@ def print_review(report: WorkflowReview) -> None:
         table.add_row("", parse_markup("\n".join(overall)))
     for index, phase in enumerate(report.definition.phases if report.definition else ()):
         lines = _finding_lines(report.findings, index, names)
-        if report.answers is not None:
-            lines.append(f"[dim]≈ {report.answers.submission_gas[index]:,} gas to submit its result[/dim]")
+        if report.network_review is not None:
+            lines.append(
+                f"[dim]≈ {report.network_review.submission_gas[index]:,} gas to submit its result[/dim]"
+            )
             if phase.is_stream and (phase.consumer or phase.remote_consumers):
                 lines.append(
                     "[dim]Its feeds are updated by aggregators whose `feeds_of` lists the workflow's creator[/dim]"
@@ -298,7 +300,7 @@ def print_review(report: WorkflowReview) -> None:
             elif phase.consumer is not None:
                 consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
                 lines.append(
-                    f"[dim]≈ {report.answers.delivery_gas:,} gas to deliver it, and {consumer_gas}[/dim]"
+                    f"[dim]≈ {report.network_review.delivery_gas:,} gas to deliver it, and {consumer_gas}[/dim]"
                 )
         name = f"{index}  {escape(phase.name)}\n[dim]{phase.phase_type.name}[/dim]"
         if phase.hash_only:
@@ -310,8 +312,8 @@ def print_review(report: WorkflowReview) -> None:
             cell += f"\n{escape(tolerance.text)}"
         table.add_row(parse_markup(name), parse_markup(cell))
     out.print(table)
-    if report.answers is not None:
-        _print_costs(report.answers.costs)
+    if report.network_review is not None:
+        _print_costs(report.network_review.costs)
     elif report.definition is not None:
         out.print("Operator sets, roles and costs were not checked, as no network was given.", style="dim")
     errors, warnings = report.count("error"), report.count("warning")

@@ -20,11 +20,11 @@ class EndpointProxy:
     node: str
     """The node's HTTP URL. WebSocket uses the same port."""
     session: aiohttp.ClientSession
-    wanted: Mapping[str, str]
+    required_headers: Mapping[str, str]
     """Headers that every request must carry. Other requests get HTTP 401."""
     url: str = ""
     """This proxy's HTTP URL."""
-    asked: Counter[str] = field(default_factory=Counter)
+    request_counts: Counter[str] = field(default_factory=Counter)
     """Request counts by JSON-RPC method. Each request in a batch is counted separately."""
 
     @property
@@ -34,7 +34,7 @@ class EndpointProxy:
 
     async def handle_request(self, request: web.Request) -> web.StreamResponse:
         """Handle a request, or a whole WebSocket connection."""
-        if any(request.headers.get(name) != value for name, value in self.wanted.items()):
+        if any(request.headers.get(name) != value for name, value in self.required_headers.items()):
             return web.Response(status=401)
         if "Upgrade" in request.headers:
             return await self._connect(request)
@@ -66,7 +66,9 @@ class EndpointProxy:
 
     def _count(self, body: str | bytes) -> None:
         sent = json.loads(body)
-        self.asked.update(request["method"] for request in (sent if isinstance(sent, list) else [sent]))
+        self.request_counts.update(
+            request["method"] for request in (sent if isinstance(sent, list) else [sent])
+        )
 
 
 @asynccontextmanager

@@ -126,10 +126,11 @@ async def _measure_idle_requests(
     """Return the RPC requests per hour of the polling and the subscribed aggregator while both are idle."""
     await network.anvil.request("evm_setIntervalMining", BLOCK_S)
     await asyncio.sleep(BLOCK_S)
-    before = [proxy.asked.total() for proxy in proxies]
+    before = [proxy.request_counts.total() for proxy in proxies]
     await asyncio.sleep(seconds)
     polling, subscribed = (
-        (proxy.asked.total() - count) * HOUR_S / seconds for proxy, count in zip(proxies, before, strict=True)
+        (proxy.request_counts.total() - count) * HOUR_S / seconds
+        for proxy, count in zip(proxies, before, strict=True)
     )
     return polling, subscribed
 

@@ -67,13 +67,13 @@ class CountingChain(MemoryChain):
 
     max_block_range: int = 10_000
     latency_s: float = 0.0
-    asked: Counter[str] = field(default_factory=Counter)
+    request_counts: Counter[str] = field(default_factory=Counter)
 
     def __post_init__(self) -> None:
         self.before = self._count_and_delay
 
     async def _count_and_delay(self, method: str) -> None:
-        self.asked[method] += 1
+        self.request_counts[method] += 1
         await asyncio.sleep(self.latency_s)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:

@@ -65,7 +65,7 @@ class AttestedTask:
 
     table: OperatorTable
     terms: AttemptContext
-    answers: tuple[Attestation, ...]
+    attestations: tuple[Attestation, ...]
 
 
 async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
@@ -115,7 +115,7 @@ async def certify_like_upstream(attested_task: AttestedTask, contracts: Contract
     """Build a certificate as upstream Hourglass does: fetch the digest and verify each signature on arrival."""
     table, backend = attested_task.table, default_backend()
     signatures: dict[Address, G1Point] = {}
-    for attestation in attested_task.answers:
+    for attestation in attested_task.attestations:
         message_hash = await contracts.call(
             MAILBOX, "getMessageHash", attestation.slot.execution_id, attestation.result
         )
@@ -136,7 +136,7 @@ def certify_with_session(attested_task: AttestedTask) -> Certificate:
     """Build a certificate as this aggregator does: a real session tallies attestations, then certifies them at once."""
     session = PhaseSession(attested_task.terms)
     effects: Effects = session.receive(SessionOpened(), 0.0)
-    for attestation in attested_task.answers:
+    for attestation in attested_task.attestations:
         effects = session.receive(AttestationReceived(attestation), 0.0)
     (certify_effect,) = (effect for effect in effects if isinstance(effect, Certify))
     certificate = certify_or_blame(

@@ -38,11 +38,11 @@ async def _row(blocks: int, limit: int) -> dict[str, Any]:
         endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
         all_s, all_requests = await _scan_all_events(endpoint)
         ledger.skip(blocks - part + 1)
-        endpoint.asked.clear()
+        endpoint.request_counts.clear()
         began = _now()
         async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
-            await aggregator.until_asked(await world.execute(workflow), FIRST)
-            start_s, requests = _now() - began, endpoint.asked.total()
+            await aggregator.wait_for_request(await world.execute(workflow), FIRST)
+            start_s, requests = _now() - began, endpoint.request_counts.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
     return {
         "blocks a request": limit,
@@ -61,7 +61,7 @@ async def _scan_all_events(chain: CountingChain) -> tuple[float, int]:
         async for event in events:
             if isinstance(event, HeadAdvanced):
                 break
-    return _now() - began, chain.asked.total()
+    return _now() - began, chain.request_counts.total()
 
 
 def _now() -> float:

@@ -119,10 +119,13 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         f"| seeds, starting at {tally.first or 0} | {tally.seeds:,} |",
         f"| seeds with invariant violations | {len(tally.failed):,} |",
         f"| phases completed | {tally.completed:,} |",
-        f"| phases completed speculatively | {tally.ahead:,} |",
+        f"| phases completed speculatively | {tally.speculative:,} |",
         f"| phases with discarded speculative signatures | {tally.speculation_discarded:,} |",
         f"| messages from honest operators | {tally.messages:,} |",
-        *(f"| {kind}s checked by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
+        *(
+            f"| {kind}s checked by the oracle | {count:,} |"
+            for kind, count in sorted(tally.checked_signatures.items())
+        ),
         f"| message mutations by the adversary | {tally.mutations.total():,} |",
         f"| distinct mutations, by message type and field | {len(tally.mutations):,} |",
         f"| submissions mined | {tally.transactions:,} |",

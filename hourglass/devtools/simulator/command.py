@@ -183,12 +183,12 @@ def _show_tally(output: Format, tally: CampaignTotals) -> None:
 def _count_fields(counts: Counts) -> dict[str, int]:
     return {
         "phases completed": counts.completed,
-        "signed ahead of their start": counts.ahead,
+        "signed ahead of their start": counts.speculative,
         "signed ahead in vain": counts.speculation_discarded,
         "executions started by schedules": counts.scheduled[TIMED_STARTS_LABEL]
         + counts.scheduled[EVENT_STARTS_LABEL],
         "submissions mined": counts.transactions,
-        "signatures judged": counts.judged.total(),
+        "signatures judged": counts.checked_signatures.total(),
         "moves of the adversary": counts.mutations.total(),
     }
 

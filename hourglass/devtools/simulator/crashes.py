@@ -130,7 +130,7 @@ class CrashableBus:
 
     inner: MemoryBus
     process: NodeRun
-    says: OutgoingMessages = send_unchanged
+    outgoing_hook: OutgoingMessages = send_unchanged
 
     @property
     def clock_ahead_s(self) -> float:
@@ -150,7 +150,7 @@ class CrashableBus:
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
         """Publish a message through the outgoing hook, with crash points before and after."""
         await self.process.reach(CrashPoint.BEFORE_PUBLISH)
-        for message in self.says(subject, data):
+        for message in self.outgoing_hook(subject, data):
             await self.inner.publish(*message, traceparent)
         await self.process.reach(CrashPoint.AFTER_PUBLISH)
 
@@ -223,7 +223,7 @@ class CrashableJournal:
 
     disk: Disk
     process: NodeRun
-    signed: Callable[[Observation | Attestation], None] = lambda _: None
+    on_signed: Callable[[Observation | Attestation], None] = lambda _: None
     """Callback invoked as soon as a signature is journaled, since the node may publish it much later."""
 
     @property
@@ -232,9 +232,9 @@ class CrashableJournal:
         return self.disk.journal.watermark
 
     @property
-    def alive(self) -> ChainTime | None:
+    def last_heartbeat(self) -> ChainTime | None:
         """The last heartbeat time recorded in the journal on disk."""
-        return self.disk.journal.alive
+        return self.disk.journal.last_heartbeat
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Record the heartbeat time and watermark, with crash points before and after the write."""
@@ -271,7 +271,7 @@ class CrashableJournal:
         """Journal an attestation, with crash points before and after the write."""
         self._before_write()
         entry = self.disk.journal.record_attestation(digest, attestation)
-        self.signed(entry.attestation)
+        self.on_signed(entry.attestation)
         self._after_write()
         return entry
 
@@ -279,7 +279,7 @@ class CrashableJournal:
         """Journal an observation, with crash points before and after the write."""
         self._before_write()
         kept = self.disk.journal.record_observation(observation)
-        self.signed(kept)
+        self.on_signed(kept)
         self._after_write()
         return kept
 

@@ -186,8 +186,8 @@ def clear_faults(world: SimulatedNetwork) -> None:
     world.hub.up, world.hub.full, world.hub.faults = True, False, Faults()
     world.ledger.drop_transactions = False
     world.consumers.restore()
-    if world.second is not None:
-        world.second.clear_faults()
+    if world.destination_chain is not None:
+        world.destination_chain.clear_faults()
     for node in world.nodes:
         _clear_node_faults(node)
 

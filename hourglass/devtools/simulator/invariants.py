@@ -41,7 +41,7 @@ class Counts:
     """Number of honest aggregators' submissions that were mined, whether they succeeded or reverted."""
     duplicates: int = 0
     """Number of mined submissions that reverted, typically because another came first. They only waste gas."""
-    ahead: int = 0
+    speculative: int = 0
     """Number of phases completed with speculative signatures, made before the phase started on chain."""
     speculation_discarded: int = 0
     """Number of phases that honest operators signed speculatively but that completed in a regular round."""
@@ -51,7 +51,7 @@ class Counts:
     """Number of results delivered on the destination chain."""
     scheduled: Counter[str] = field(default_factory=Counter)
     """The outcomes of schedules' occurrences and events."""
-    judged: Counter[str] = field(default_factory=Counter)
+    checked_signatures: Counter[str] = field(default_factory=Counter)
     """Number of honest signatures checked by the oracle, by kind."""
     mutations: Counter[Mutation] = field(default_factory=Counter)
     """Counts of the adversary's message mutations."""
@@ -64,7 +64,7 @@ class EconomicInvariantChecker:
     `broken` is called with a description of each violation.
     """
 
-    broken: Callable[[str], None]
+    report_violation: Callable[[str], None]
 
     def check_block(self, mined: MinedBlock) -> None:
         """Check the contract balances and the CRE receiver's deliveries in this block."""
@@ -72,27 +72,27 @@ class EconomicInvariantChecker:
         self._check_receiver(mined.state)
         for address, schedule in mined.state.schedules.items():
             if schedule.balance_wei < 0:
-                self.broken(f"Schedule {address} has paid more than it had.")
+                self.report_violation(f"Schedule {address} has paid more than it had.")
 
     def _check_insurance(self, state: ContractState) -> None:
         cover = state.cover
         locked = sum(offer.free_wei + offer.covered_wei for offer in cover.offers)
         owed = sum(cover.owed_wei.values())
         if locked + owed != cover.balance_wei:
-            self.broken(
+            self.report_violation(
                 f"The insurance contract holds {cover.balance_wei} wei, but its liabilities are {locked + owed} "
                 "wei."
             )
         for number, offer in enumerate(cover.offers):
             if offer.covered_wei > offer.max_wei:
-                self.broken(
+                self.report_violation(
                     f"Insurance offer {number} covers {offer.covered_wei} wei, above its limit of "
                     f"{offer.max_wei}."
                 )
         for execution_id, delivery in cover.covers.items():
             execution = state.executions[execution_id]
             if execution.status is ExecutionStatus.COMPLETED and delivery.paid_wei:
-                self.broken(
+                self.report_violation(
                     f"Insurance was paid out for execution 0x{execution_id.hex()[:8]}, although it completed."
                 )
 
@@ -100,10 +100,10 @@ class EconomicInvariantChecker:
         """Check that the CRE receiver got only results of the creator's executions, in execution order."""
         acted = state.processed_results.get(CRE_RECEIVER, ())
         if any(delivery.initiator != delivery.creator for delivery in acted):
-            self.broken("A CRE receiver accepted the result of a third party's execution.")
+            self.report_violation("A CRE receiver accepted the result of a third party's execution.")
         numbers = [delivery.execution_number for delivery in acted]
         if numbers != sorted(numbers):
-            self.broken("A CRE receiver accepted an older result after a newer result.")
+            self.report_violation("A CRE receiver accepted an older result after a newer result.")
 
 
 @dataclass(slots=True)
@@ -135,7 +135,7 @@ class InvariantChecker:
             ChainHistory(self.ledger),
             self.byzantine_operators,
             self.report_violation,
-            judged=self.counts.judged,
+            checked_counts=self.counts.checked_signatures,
         )
 
     def report_violation(self, violation: str) -> None:
@@ -227,7 +227,7 @@ class InvariantChecker:
         machine_settings = self.ledger.home
         attempt = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started)
         if event.round >= FIRST_SPECULATIVE_ROUND:
-            self.counts.ahead += 1
+            self.counts.speculative += 1
         elif attempt in self.signed_speculatively:
             self.counts.speculation_discarded += 1
         slot = attempt.in_round(event.round)

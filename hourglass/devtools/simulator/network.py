@@ -150,7 +150,7 @@ class SimulatedNetwork:
     consumers: Consumers = field(init=False)
     services: SimulatedSchedules | None = None
     """The simulated schedules, or None if schedules are disabled."""
-    second: SimulatedDestinationChain | None = None
+    destination_chain: SimulatedDestinationChain | None = None
     """The destination chain, or None if cross-chain delivery is disabled."""
     opponents: EconomicAttackers | None = None
     """The economic attackers, or None if their fault types are disabled."""
@@ -205,7 +205,7 @@ class SimulatedNetwork:
         if plan.other_chain:
             on_bn254, _ = operator_sets()
             ledger.remote_consumers = destination_consumers(world.workflows)
-            world.second = SimulatedDestinationChain(
+            world.destination_chain = SimulatedDestinationChain(
                 ledger, on_bn254, seeded_random(seed, "second chain"), checker
             )
         if FaultKind.SCHEDULES in plan.faults:
@@ -357,7 +357,7 @@ class SimulatedNetwork:
             performer = SlowPerformer(
                 {compiled.definition_hash: compiled.workflow for compiled in all_workflows()}, node
             )
-            config = _agent_config(self.second is not None, is_committed)
+            config = _agent_config(self.destination_chain is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
             connections = Connections(
                 chain, bus, signer, handlers, MemoryMailbox(chain), initiators=MemoryInitiators(chain)
@@ -376,8 +376,10 @@ class SimulatedNetwork:
         adversary = caller = None
         if is_byzantine:
             random = seeded_random(self.seed, f"lies of {name}")
-            if self.second is not None:
-                caller = ByzantineRelayer(self.second, seeded_random(self.seed, f"reports of {name}"))
+            if self.destination_chain is not None:
+                caller = ByzantineRelayer(
+                    self.destination_chain, seeded_random(self.seed, f"reports of {name}")
+                )
             adversary = self.attacker = ByzantineAggregator(
                 submitter,
                 RELAYER,
@@ -404,10 +406,10 @@ class SimulatedNetwork:
                     group.create_task(adversary.attack_forever())
                 deliveries = MemoryDeliveries(chain)
                 other_chains = []
-                if self.second is not None:
-                    send = (caller or self.second).send
-                    sender = SimpleNamespace(chain=self.second, account=submitter, send=send)
-                    other_chains.append(DestinationChain(self.second, cast("Any", sender)))
+                if self.destination_chain is not None:
+                    send = (caller or self.destination_chain).send
+                    sender = SimpleNamespace(chain=self.destination_chain, account=submitter, send=send)
+                    other_chains.append(DestinationChain(self.destination_chain, cast("Any", sender)))
                 extensions = aggregator_extensions(
                     deliveries=deliveries,
                     reports=MemoryReports(chain) if other_chains else None,

@@ -32,7 +32,7 @@ class ScheduleChecker:
     """Checks all schedules on one chain."""
 
     ledger: Ledger
-    broken: Callable[[str], None]
+    report_violation: Callable[[str], None]
     """Callback invoked with a description of each invariant violation."""
     counts: Counter[str]
     """The outcomes of occurrences and events."""
@@ -61,7 +61,7 @@ class ScheduleChecker:
     def check_ended(self) -> None:
         """Check that every occurrence and event has one outcome, and was paid within the limits."""
         for description in self.pending_starts():
-            self.broken(f"A schedule never started an execution for {description}.")
+            self.report_violation(f"A schedule never started an execution for {description}.")
         for address, schedule in self._creator_schedules():
             if isinstance(schedule.kind, TimedScheduleState):
                 self._check_occurrences(address, schedule, schedule.kind)
@@ -74,11 +74,15 @@ class ScheduleChecker:
         for event, executions in started.items():
             lasting = [execution for execution in executions if not _is_retryable(execution)]
             if len(lasting) > 1:
-                self.broken(f"{len(lasting)} executions were started for the event {_format_event(event)}.")
+                self.report_violation(
+                    f"{len(lasting)} executions were started for the event {_format_event(event)}."
+                )
         paid_for = {schedule.owner, *self.ledger.newest.state.aggregators}
         for _, name, fields in self._events_emitted_by(address):
             if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
-                self.broken(f"Schedule {address} reimbursed a start by {fields['starter']}, a third party.")
+                self.report_violation(
+                    f"Schedule {address} reimbursed a start by {fields['starter']}, a third party."
+                )
         real = sum(event in started for _, event in self._events_for(schedule))
         self.counts[EVENT_STARTS_LABEL] += real
         self.counts[FALSE_EVENT_STARTS_LABEL] += len(started) - real
@@ -95,12 +99,12 @@ class ScheduleChecker:
             if name == "Missed":
                 late = [at for at in left if at < fields["before"]]
                 if not late or late[0] != fields["first"]:
-                    self.broken(
+                    self.report_violation(
                         f"{address} reports occurrences as missed that are no longer due, from "
                         f"{fields['first']} on."
                     )
                 if terms.catch_up_s and late and late[-1] + terms.catch_up_s >= now:
-                    self.broken(
+                    self.report_violation(
                         f"Schedule {address} reported occurrence {late[-1]} as missed at {now}, within its "
                         "catch-up window."
                     )
@@ -109,7 +113,9 @@ class ScheduleChecker:
                 continue
             at = fields["occurrence"]
             if not left or left.pop(0) != at or at > now:
-                self.broken(f"Schedule {address} {name.lower()} occurrence {at} at {now}, out of order.")
+                self.report_violation(
+                    f"Schedule {address} {name.lower()} occurrence {at} at {now}, out of order."
+                )
             self.counts[SKIPPED if name == "Skipped" else TIMED_STARTS_LABEL] += 1
             if name == "Skipped":
                 # The execution may have begun or ended in the same block.
@@ -117,10 +123,10 @@ class ScheduleChecker:
                 if terms.overlap is not Overlap.SKIP or not any(
                     _is_running(block, before) for block in around
                 ):
-                    self.broken(f"{address} skipped {at}, though no execution was running.")
+                    self.report_violation(f"{address} skipped {at}, though no execution was running.")
             else:
                 if terms.overlap is not Overlap.START and _is_running(mined, before):
-                    self.broken(f"{address} started {at} while the previous execution still ran.")
+                    self.report_violation(f"{address} started {at} while the previous execution still ran.")
                 before = ExecutionId(fields["executionId"])
         self.counts[MISSED] += len(left)
 
@@ -136,7 +142,9 @@ class ScheduleChecker:
                 spent[after.header.timestamp // DAY_S] += cost
         limit = self.ledger.newest.state.schedules[address].limits.per_day_wei
         if max(spent.values(), default=0) > limit:
-            self.broken(f"{address} spent {max(spent.values())} wei on one day, but its limit is {limit}.")
+            self.report_violation(
+                f"{address} spent {max(spent.values())} wei on one day, but its limit is {limit}."
+            )
 
     # ── Helpers ──
 

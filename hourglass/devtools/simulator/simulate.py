@@ -176,8 +176,8 @@ async def _run(
     await until_ended(world)
     await _wait_while(world.open_tasks, EXECUTION_TIMEOUT_S)
     await until_delivered(world)
-    if world.second is not None:
-        await wait_for_cross_chain_deliveries(world, world.second)
+    if world.destination_chain is not None:
+        await wait_for_cross_chain_deliveries(world, world.destination_chain)
     world.checker.check_ended(must_complete)
     world.checker.check_liveness(calm_since)
 

@@ -17,7 +17,7 @@ class MemoryJournal:
     _attestations: dict[ObservationSlot, dict[Round, JournalEntry]] = field(default_factory=dict)
     _observations: dict[ObservationSlot, Observation] = field(default_factory=dict)
     watermark: ChainTime = ChainTime(0)
-    alive: ChainTime | None = None
+    last_heartbeat: ChainTime | None = None
     _past: frozenset[PrunedAttempt] = frozenset()
     _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
 
@@ -28,7 +28,7 @@ class MemoryJournal:
             attestations,
             dict(self._observations),
             self.watermark,
-            self.alive,
+            self.last_heartbeat,
             self._past,
             dict(self._latest_ticks),
         )
@@ -80,7 +80,7 @@ class MemoryJournal:
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Advance the heartbeat time and the watermark. Neither value ever decreases."""
-        self.alive = ChainTime(max(self.alive or 0, alive))
+        self.last_heartbeat = ChainTime(max(self.last_heartbeat or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 
     def transaction(self) -> AbstractContextManager[None]:

@@ -53,7 +53,7 @@ def find_unawaited_calls(function: ast.AST, names: NameResolver) -> Iterator[ast
 
 
 def _is_coroutine(called: ResolvedName) -> bool:
-    return inspect.iscoroutinefunction(called.value) or called.text == "asyncio.gather"
+    return inspect.iscoroutinefunction(called.value) or called.qualified_name == "asyncio.gather"
 
 
 def _is_never_awaited(node: ast.expr, parents: Parents, names: NameResolver) -> bool:

@@ -23,7 +23,7 @@ PUBLIC_MODULE_NAMES = {"io": "builtins", "_io": "builtins", "posix": "os"}
 class ResolvedName:
     """The result of statically resolving an expression."""
 
-    text: str
+    qualified_name: str
     """The qualified name, such as `datetime.datetime.now`, or an empty string if unknown."""
     value: object = NOTHING
     is_instance: bool = False
@@ -32,7 +32,9 @@ class ResolvedName:
     @property
     def names(self) -> frozenset[str]:
         """The qualified names to match rules against: the path used in the source, and the name at the definition."""
-        return frozenset({self.text, "" if self.value is NOTHING else _qualified_name(self.value)} - {""})
+        return frozenset(
+            {self.qualified_name, "" if self.value is NOTHING else _qualified_name(self.value)} - {""}
+        )
 
     def python_function(self) -> FunctionType | None:
         """Return the underlying function if it is implemented in Python, otherwise None."""
@@ -128,7 +130,9 @@ class NameResolver:
             annotation = annotation.value
         resolved = self.resolve(annotation)
         return (
-            ResolvedName(resolved.text, resolved.value, True) if isinstance(resolved.value, type) else UNKNOWN
+            ResolvedName(resolved.qualified_name, resolved.value, True)
+            if isinstance(resolved.value, type)
+            else UNKNOWN
         )
 
 
@@ -141,9 +145,9 @@ def _resolve_value(name: str, value: object) -> ResolvedName:
 
 
 def _resolve_attribute(owner: ResolvedName, name: str) -> ResolvedName:
-    if not owner.text:
+    if not owner.qualified_name:
         return UNKNOWN
-    text = f"{owner.text}.{name}"
+    text = f"{owner.qualified_name}.{name}"
     if isinstance(owner.value, ModuleType):
         value = getattr(owner.value, name, NOTHING)
         if value is NOTHING or isinstance(value, ModuleType | type) or callable(value):
@@ -160,8 +164,8 @@ def _resolve_attribute(owner: ResolvedName, name: str) -> ResolvedName:
 def _resolve_call_result(called: ResolvedName) -> ResolvedName:
     """Resolve the result of a call to an instance of the called class or of the function's return annotation."""
     if isinstance(called.value, type):
-        return ResolvedName(called.text, called.value, True)
-    if called.text.startswith("pathlib."):
+        return ResolvedName(called.qualified_name, called.value, True)
+    if called.qualified_name.startswith("pathlib."):
         # Most `Path` methods return a `Path` but have no return annotation.
         return ResolvedName("pathlib.Path", vars(sys.modules["pathlib"])["Path"], True)
     function = called.python_function()

@@ -63,7 +63,7 @@ class CodeFinding:
 
     def __str__(self) -> str:
         name = self.file.rpartition("/")[2]
-        return f"{name}, line {self.line}: `{self.code}` {self.rule.why}: {self.rule.remedy}."
+        return f"{name}, line {self.line}: `{self.code}` {self.rule.explanation}: {self.rule.remedy}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,7 +283,7 @@ class _FunctionChecker:
     def _check_operator_access(self, node: ast.AST) -> None:
         if not self.visit.is_deterministic or not isinstance(node, ast.Attribute):
             return
-        if self.names.resolve(node).text in OPERATOR_ATTRIBUTES:
+        if self.names.resolve(node).qualified_name in OPERATOR_ATTRIBUTES:
             self.violations.append((node, OPERATOR))
 
 
@@ -322,4 +322,4 @@ def _is_logging_call(call: ast.Call, meaning: ResolvedName) -> bool:
         and call.func.attr in LOGGING_METHODS
         and "log" in ast.unparse(call.func.value)
     )
-    return meaning.text == "builtins.print" or is_log
+    return meaning.qualified_name == "builtins.print" or is_log

@@ -11,7 +11,7 @@ class CodeRule:
 
     name: str
     """The rule's name, as shown in findings and used in `# hourglass: ignore[name]` comments."""
-    why: str
+    explanation: str
     """The explanation. It follows the offending code in a finding, as in "`time.time()` differs between operators"."""
     remedy: str
 

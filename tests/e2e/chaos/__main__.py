@@ -41,7 +41,7 @@ def main() -> int:
     (outcome,) = outcomes
     if wish.report is not None:
         wish.report.write_text(page(outcome), "utf-8")
-    in_vain = (f"in vain: {one}" for one in outcome.speculation_discarded)
+    in_vain = (f"in vain: {one}" for one in outcome.in_vain)
     for line in (*summary(outcome), *in_vain, *outcome.broken):
         _say(line)
     if outcome.logs is not None:

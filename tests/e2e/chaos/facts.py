@@ -39,8 +39,8 @@ class Ledger:
 class Journal:
     """What one operator's disk says that it has signed and observed."""
 
-    add_attestation: Sequence[Attestation]
-    add_observation: Sequence[Observation]
+    attested: Sequence[Attestation]
+    observed: Sequence[Observation]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Facts:
 
     weights: Mapping[Address, int]
     """Every operator's stake. All their nodes are honest; a liar's handlers are not."""
-    add_attestation: Sequence[Attestation]
+    attested: Sequence[Attestation]
     """Every one that was heard on the bus."""
     observed: Sequence[Observation]
     journals: Mapping[Address, Journal]

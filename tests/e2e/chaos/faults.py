@@ -172,7 +172,7 @@ async def _strike_link(one: Wired, fault: Fault, tell: Tell) -> None:
         tell(fault, one.name)
         match fault.kind:
             case FaultKind.LINK_CUT:
-                one.link.rewind_to()
+                one.link.cut()
             case FaultKind.LINK_SLOW:
                 one.link.delay_s = DELAY_S
             case FaultKind.CANNOT_SEND:

@@ -30,8 +30,8 @@ TRACEBACK = "Traceback"
 class Ear:
     """Hears every attestation and observation on the bus, and remembers them when the bus does not."""
 
-    add_attestation: dict[Attestation, None] = field(default_factory=dict)
-    add_observation: dict[Observation, None] = field(default_factory=dict)
+    attested: dict[Attestation, None] = field(default_factory=dict)
+    observed: dict[Observation, None] = field(default_factory=dict)
 
     async def listen(self, bus: NatsBus) -> None:
         """For ever, whatever becomes of streams, consumers and the server."""
@@ -39,9 +39,9 @@ class Ear:
             async for delivery in deliveries:
                 match decode(delivery.data):
                     case Attestation() as said:
-                        self.add_attestation[said] = None
+                        self.attested[said] = None
                     case Observation() as seen:
-                        self.add_observation[seen] = None
+                        self.observed[seen] = None
                 await delivery.ack()
 
 

@@ -40,7 +40,7 @@ def count(facts: Facts) -> Counts:
         retried=sum(one.attempt > 1 for one in ledger.completions),
         submissions=len(ledger.submissions),
         duplicates=sum(bool(one.refused) for one in ledger.submissions),
-        attestations=len(facts.add_attestation),
+        attestations=len(facts.attested),
         largest_mb=max((max(samples) for samples in facts.memory_mb.values()), default=0.0),
     )
 
@@ -48,7 +48,7 @@ def count(facts: Facts) -> Counts:
 def _signed_once(facts: Facts) -> Iterator[str]:
     """By what was said on the bus, whatever became of the bus."""
     first: dict[tuple[Address, Slot | ObservationSlot], Attestation | Observation] = {}
-    said: tuple[Attestation | Observation, ...] = (*facts.add_attestation, *facts.observed)
+    said: tuple[Attestation | Observation, ...] = (*facts.attested, *facts.observed)
     for one in said:
         if first.setdefault((one.operator, one.slot), one) != one:
             verb = "signed" if isinstance(one, Attestation) else "observed"
@@ -58,8 +58,8 @@ def _signed_once(facts: Facts) -> Iterator[str]:
 def _journaled(facts: Facts) -> Iterator[str]:
     """A signature that its operator's disk does not know could be given a second time."""
     for operator, journal in facts.journals.items():
-        kept = {one.slot: one for one in journal.add_attestation}
-        for one in facts.add_attestation:
+        kept = {one.slot: one for one in journal.attested}
+        for one in facts.attested:
             if one.operator == operator and kept.get(one.slot) != one:
                 yield f"{operator} released a signature in {_named(one.slot)} that its journal does not hold."
 
@@ -68,7 +68,7 @@ def _certified_once(facts: Facts) -> Iterator[str]:
     for one in _repeated((done.execution_id, done.phase_index) for done in facts.ledger.completions):
         yield f"phase {one[1]} of 0x{one[0].hex()[:8]} was completed twice."
     signers: dict[Slot, dict[Hashable, set[Address]]] = defaultdict(lambda: defaultdict(set))
-    for said in facts.add_attestation:
+    for said in facts.attested:
         about = (said.inputs_hash, said.reference_timestamp, said.result)
         signers[said.slot][about].add(said.operator)
     total = StakeWeight(sum(facts.weights.values()))

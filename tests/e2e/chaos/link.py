@@ -29,7 +29,7 @@ class Link:
     def __post_init__(self) -> None:
         self.mend()
 
-    def rewind_to(self) -> None:
+    def cut(self) -> None:
         """End every connection and take no new one."""
         self._open.clear()
         self._end_all()
@@ -105,4 +105,4 @@ async def open_link(to_port: int) -> AsyncIterator[Link]:
         yield link
     finally:
         server.close()
-        link.rewind_to()
+        link.cut()

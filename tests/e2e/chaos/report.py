@@ -63,10 +63,10 @@ def _lines(outcome: Outcome) -> Iterator[str]:
         yield ""
         yield from (f"- {sentence}" for sentence in outcome.broken)
         yield ""
-    if outcome.speculation_discarded:
+    if outcome.in_vain:
         yield "## Submissions in vain"
         yield ""
-        yield from (f"- {one}" for one in outcome.speculation_discarded)
+        yield from (f"- {one}" for one in outcome.in_vain)
         yield ""
     yield "## Every fault"
     yield ""
@@ -80,5 +80,5 @@ def _lines(outcome: Outcome) -> Iterator[str]:
     yield ""
     yield "| at, s | execution | end |"
     yield "|---:|---|---|"
-    for end in outcome.exit_code_fds:
+    for end in outcome.ends:
         yield f"| {end.at_s:.1f} | 0x{end.execution_id.hex()[:8]} | {end.status.name} |"

@@ -61,9 +61,9 @@ class Outcome:
 
     plan: Plan
     struck: Sequence[Struck]
-    exit_code_fds: Sequence[End]
+    ends: Sequence[End]
     counts: Counts
-    speculation_discarded: Sequence[Submission]
+    in_vain: Sequence[Submission]
     """Duplicates: they cost their gas."""
     broken: Sequence[str]
     """Promises; empty if all was as it should be."""
@@ -76,35 +76,35 @@ class Diary:
     """Says what happens as it happens, and remembers the faults."""
 
     say: Callable[[str], None]
-    started_at: float = field(default_factory=time.monotonic)
+    began: float = field(default_factory=time.monotonic)
     struck: list[Struck] = field(default_factory=list)
-    exit_code_fds: dict[ExecutionId, End] = field(default_factory=dict)
+    ends: dict[ExecutionId, End] = field(default_factory=dict)
 
     def strikes(self, fault: Fault, whom: str) -> None:
         """This happens now."""
-        self.struck.append(Struck(fault, time.monotonic() - self.started_at, whom))
+        self.struck.append(Struck(fault, time.monotonic() - self.began, whom))
         self.say(str(self.struck[-1]))
 
     def ended(self, execution_id: ExecutionId, status: ExecutionStatus) -> None:
         """An execution is over."""
-        self.exit_code_fds[execution_id] = End(execution_id, status, time.monotonic() - self.started_at)
-        self.say(str(self.exit_code_fds[execution_id]))
+        self.ends[execution_id] = End(execution_id, status, time.monotonic() - self.began)
+        self.say(str(self.ends[execution_id]))
 
     def note(self, what: str) -> None:
         """Anything else."""
-        self.say(f"{time.monotonic() - self.started_at:6.1f} s  {what}")
+        self.say(f"{time.monotonic() - self.began:6.1f} s  {what}")
 
 
 async def run(plan: Plan, say: Callable[[str], None]) -> Outcome:
     """Let the storm go over a network, and judge. `say` is told everything that happens, as it happens."""
     diary = Diary(say)
-    async with set_stage(say) as stage, Life.spent_on_day(stage, diary.ended) as life:
+    async with set_stage(say) as stage, Life.on(stage, diary.ended) as life:
         admin_config, ear = BusConfig(url=stage.network.nats.url), Ear()
         async with (
             NatsBus.connect(admin_config) as admin,
             _meanwhile(life.follow(), ear.listen(admin), stage.keep_up()),
         ):
-            diary.started_at = time.monotonic()
+            diary.began = time.monotonic()
             async with _meanwhile(life.begin_for_ever(plan.execution_every_s)):
                 await _storm(stage, plan, admin, diary)
             diary.note(f"the storm is over, {len(life.history.running)} executions are under way")
@@ -115,9 +115,7 @@ async def run(plan: Plan, say: Callable[[str], None]) -> Outcome:
         broken = judge(facts)
         in_vain = [one for one in facts.ledger.submissions if one.refused]
         logs = await asyncio.to_thread(_keep_logs, stage.network.folder) if broken else None
-        return Outcome(
-            plan, diary.struck, tuple(diary.exit_code_fds.values()), count(facts), in_vain, broken, logs
-        )
+        return Outcome(plan, diary.struck, tuple(diary.ends.values()), count(facts), in_vain, broken, logs)
 
 
 async def _gather(
@@ -129,8 +127,8 @@ async def _gather(
         await one.process.stop()
     return Facts(
         weights=dict(zip((one.node.account.address for one in stage.agents), WEIGHTS, strict=True)),
-        add_attestation=tuple(ear.add_attestation),
-        observed=tuple(ear.add_observation),
+        attested=tuple(ear.attested),
+        observed=tuple(ear.observed),
         journals=await asyncio.to_thread(journals, stage),
         ledger=ledger,
         in_the_calm=frozenset(calm),

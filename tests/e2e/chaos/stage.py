@@ -39,7 +39,7 @@ class Kept:
     process: NodeProcess
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     """For whoever ends, pauses or hinders it: one at a time."""
-    write_fd: bool = True
+    held: bool = True
     memory_mb: dict[int, list[float]] = field(default_factory=dict)
     """By process id."""
 
@@ -50,7 +50,7 @@ class Kept:
 
     async def kill(self) -> None:
         """Until `start`."""
-        self.write_fd = True
+        self.held = True
         await self.process.kill()
 
     async def start(self) -> None:
@@ -60,9 +60,9 @@ class Kept:
                 await self.process.start()
             except ConfigError:
                 await asyncio.sleep(LOOK_S)
-        self.write_fd = False
+        self.held = False
 
-    def run(self) -> None:
+    def look(self) -> None:
         """How much memory it takes now."""
         pid = self.process.pid
         if pid is None or not self.process.running:
@@ -122,11 +122,11 @@ class Stage:
         """For ever: note whoever ended by itself, and start it again."""
         while True:
             for one in self.kept:
-                one.run()
-                if not one.write_fd and not one.process.running:
+                one.look()
+                if not one.held and not one.process.running:
                     code = one.process.process.returncode if one.process.process else None
                     self.unasked_ends.append(f"{one.name} ended by itself, with exit code {code}.")
-                    one.write_fd = True
+                    one.held = True
                     await one.start()
             await asyncio.sleep(LOOK_S)
 
@@ -156,7 +156,7 @@ async def set_stage(tell: Callable[[str], None]) -> AsyncIterator[Stage]:
             signer = move_keys_out(served.process, str(served.account.address))
             stack.push_async_callback(signer.kill)
             await signer.start()
-            signers.append(Kept(signer, write_fd=False))
+            signers.append(Kept(signer, held=False))
 
         async with start_local(plan, tell, prepare) as network:
             stage = Stage(
@@ -166,7 +166,7 @@ async def set_stage(tell: Callable[[str], None]) -> AsyncIterator[Stage]:
                 signers[0],
             )
             for one in stage.nodes:
-                one.write_fd = False
+                one.held = False
             yield stage
 
 

@@ -45,7 +45,7 @@ class Life:
 
     @classmethod
     @asynccontextmanager
-    async def spent_on_day(
+    async def on(
         cls, stage: Stage, tell_end: Callable[[ExecutionId, ExecutionStatus], None]
     ) -> AsyncIterator[Self]:
         """Register the workflow. It and all before it is final from then on."""

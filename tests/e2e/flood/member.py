@@ -41,7 +41,7 @@ class Member:
     def __init__(self, config: BusConfig, subject: str) -> None:
         self.config = config
         self.subject = subject
-        self.traffic = 0
+        self.sent = 0
         verb, members, _, phase, me = subject.split(".")
         self.before, self.after = f"{verb}.{members}.".encode(), f".{phase}.{me} 1\r\nx\r\n".encode()
         self.repeated = publish(subject, b"x") * BATCH
@@ -69,7 +69,7 @@ class Member:
 
     async def connect(self, _: NodeClient) -> int:
         """Once more, and stay."""
-        if self.traffic >= CONNECTIONS:
+        if self.sent >= CONNECTIONS:
             await asyncio.Event().wait()
         await open_client(self.config, RejectionTracker())
         return 1
@@ -83,7 +83,7 @@ class Member:
                 while True:
                     try:
                         client = client or await open_client(self.config, RejectionTracker())
-                        self.traffic += await do(client)
+                        self.sent += await do(client)
                     except (*Error, BusError):
                         await asyncio.sleep(PAUSE_S)
         except TimeoutError:
@@ -112,7 +112,7 @@ def main() -> None:
     settings = yaml.safe_load(Path(file).read_text("utf-8"))
     member = Member(BusConfig.model_validate(settings["bus"]), subject)
     asyncio.run(member.flood(kind, float(seconds)))
-    sys.stdout.write(f"{member.traffic:,}\n")
+    sys.stdout.write(f"{member.sent:,}\n")
 
 
 if __name__ == "__main__":

@@ -169,7 +169,7 @@ def _large(network: LocalNetwork, seen: Seen) -> Iterator[str]:
 
 
 def _unnamed(network: LocalNetwork, pager: Pager) -> Iterator[str]:
-    named = {one["labels"].get("operator") for _, one in pager.as_data(FLOODS)}
+    named = {one["labels"].get("operator") for _, one in pager.told(FLOODS)}
     if named != {str(network.agents[-1].account.address)}:
         yield f"{FLOODS} named {named or 'nobody'}"
 

@@ -33,7 +33,7 @@ async def attacked(seconds: float, say: Console) -> list[str]:
         before = await _held_by_the_honest(service)
         begun = time.monotonic()
         async with asyncio.TaskGroup() as group:
-            works = [group.create_task(service.watch()), group.create_task(service.emit_events())]
+            works = [group.create_task(service.watch()), group.create_task(service.happen())]
             works += [group.create_task(one.attack_for(seconds)) for one in attackers]
             while (passed := time.monotonic() - begun) < seconds + CALM_S:
                 await asyncio.sleep(min(TELL_EVERY_S, seconds + CALM_S - passed))
@@ -43,7 +43,7 @@ async def attacked(seconds: float, say: Console) -> list[str]:
             works[0].cancel()
         say.print(await _costs(service, attackers, before))
         gained = [one.name for one in attackers if await one.lost() < 0]
-        return [*await service.report_violation(), *(f"somebody gained who {one}" for one in gained)]
+        return [*await service.broken(), *(f"somebody gained who {one}" for one in gained)]
 
 
 async def _held_by_the_honest(service: Service) -> dict[str, int]:
@@ -59,7 +59,7 @@ async def _costs(service: Service, attackers: list[Attacker], before: dict[str, 
     for column in ("who", "tries", "refused", "ether"):
         table.add_column(column, justify="left" if column == "who" else "right")
     for one in attackers:
-        table.add_row(one.name, str(one.tries), str(one.record_rejection), f"{await one.lost() / ETHER:.6f}")
+        table.add_row(one.name, str(one.tries), str(one.refused), f"{await one.lost() / ETHER:.6f}")
     for name, now in (await _held_by_the_honest(service)).items():
         table.add_row(name, "", "", f"{(before[name] - now) / ETHER:.6f}")
     table.add_row("of these, aggregators for strangers", "", "", f"{await _spent_on_strangers(service):.6f}")

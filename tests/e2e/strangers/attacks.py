@@ -38,7 +38,7 @@ class Attacker:
     account: Account
     attack: Callable[["Attacker"], Awaitable[None]]
     tries: int = 0
-    record_rejection: int = 0
+    refused: int = 0
     draw: random.Random = field(default_factory=lambda: random.Random(7))
     _sender: TransactionSender = field(init=False)
     _rich: int = 0
@@ -55,7 +55,7 @@ class Attacker:
             try:
                 await self.attack(self)
             except ChainError:
-                self.record_rejection += 1
+                self.refused += 1
             await asyncio.sleep(self.draw.uniform(0.0, 2 * PAUSE_S))
 
     async def lost(self) -> int:
@@ -88,7 +88,7 @@ async def start_before_it_happens(one: Attacker) -> None:
     finally:
         await asyncio.sleep(one.draw.uniform(0.0, 20.0))
         await service.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
-        service.scan_events.append(number)
+        service.happened.append(number)
 
 
 async def start_for_nothing(one: Attacker) -> None:
@@ -126,7 +126,7 @@ async def deliver(one: Attacker, execution: ExecutionId, phase: PhaseIndex) -> N
     arguments = DeliveryArguments(execution, phase, await service.deliveries.number_of(execution), result)
     ready = await service.deliveries.prepare(arguments, one.account.address)
     if isinstance(ready, DeliveryRefusal):
-        one.record_rejection += 1
+        one.refused += 1
         return
     await one.send(ready)
 

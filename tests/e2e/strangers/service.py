@@ -67,7 +67,7 @@ class Service:
     cover: EvmCover
     timed: Address = field(init=False)
     for_events: Address = field(init=False)
-    scan_events: list[int] = field(default_factory=list)
+    happened: list[int] = field(default_factory=list)
     """The numbers of real events."""
     wrong_prices: Counter[int] = field(default_factory=Counter)
     numbers: count = field(default_factory=lambda: count(1))
@@ -79,7 +79,7 @@ class Service:
         assert isinstance(found, ChainEvent)
         return found
 
-    async def create_schedules(self) -> None:
+    async def open(self) -> None:
         """Name the consumers, and make the schedules."""
         admin = self.network.deployment.admin
         for phase, consumer in enumerate((self.feed, self.receiver)):
@@ -97,13 +97,13 @@ class Service:
         offered = self.workflows["covered"], keccak(INSURED_PAYLOAD), COVERED_WEI, PREMIUM_BPS
         await self.owner.send(self.cover.call("offerFor", *offered, value_wei=5 * COVERED_WEI))
 
-    async def emit_events(self) -> None:
+    async def happen(self) -> None:
         """An event now and then, for ever."""
         user = TransactionSender(self.chain, self.network.anvil.accounts[1])
         while True:
             number = next(self.numbers)
             await user.send(CallContract(self.emitter, numbers(number)))
-            self.scan_events.append(number)
+            self.happened.append(number)
             await asyncio.sleep(EVENT_EVERY_S)
 
     async def watch(self) -> None:
@@ -118,7 +118,7 @@ class Service:
 
     # ── What must be true at the end ──────────────────────────────────────────────────────────────────
 
-    async def report_violation(self) -> list[str]:
+    async def broken(self) -> list[str]:
         """What went wrong; empty if the service did its work."""
         return [
             *await self._late_starts(),
@@ -183,7 +183,7 @@ class Service:
     async def _events_not_acted_on_once(self) -> list[str]:
         found = await self.results_for_events()
         wrong = {
-            one: found[one] for one in {*self.scan_events, *found} if found[one] != (one in self.scan_events)
+            one: found[one] for one in {*self.happened, *found} if found[one] != (one in self.scan_events)
         }
         return [f"event {number} was acted on {times} times" for number, times in sorted(wrong.items())]
 
@@ -193,7 +193,7 @@ class Service:
         events = sum((await self.results_for_events()).values())
         return (
             f"{len(late)} starts, {median(late):.0f} s after they were due (median), {max(late)} s at most; "
-            f"{events} of {len(self.scan_events)} events acted on"
+            f"{events} of {len(self.happened)} events acted on"
         )
 
 
@@ -244,7 +244,7 @@ async def running() -> AsyncIterator[Service]:
                     load_contract("ExecutionCover"),
                 ),
             )
-            await service.create_schedules()
+            await service.open()
             # A busy local network's blocks are mined in steps, until it has been idle for a moment.
             await asyncio.sleep(BLOCK_S)
             while not await network.anvil.request("anvil_getAutomine"):

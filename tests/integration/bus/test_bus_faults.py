@@ -44,7 +44,7 @@ class Wire:
     flows: asyncio.Event = field(default_factory=asyncio.Event)
     parted: list[asyncio.Event] = field(default_factory=list)
 
-    def min_share(self) -> None:
+    def part(self) -> None:
         """What is connected now never hears of the other side again, and is not told so; who connects anew does."""
         self.flows.clear()
         self.parted.append(self.flows)
@@ -55,10 +55,10 @@ class Wire:
         """One connection, until either side ends it."""
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self.server_port)
         await asyncio.gather(
-            self._respond(from_node, to_server), self._hear(from_server, to_node), return_exceptions=True
+            self._say(from_node, to_server), self._hear(from_server, to_node), return_exceptions=True
         )
 
-    async def _respond(self, from_node: asyncio.StreamReader, to_server: asyncio.StreamWriter) -> None:
+    async def _say(self, from_node: asyncio.StreamReader, to_server: asyncio.StreamWriter) -> None:
         while data := await from_node.read(65_536):
             to_server.write(data)
         to_server.close()
@@ -309,7 +309,7 @@ async def test_a_connection_that_has_died_without_a_word_is_replaced(
         async with hearing(reader) as heard:
             await publish(bus, 1)
             await until(heard, {1})
-            wire.min_share()
+            wire.part()
             await publish(bus, 2)
             await until(heard, {1, 2})
 

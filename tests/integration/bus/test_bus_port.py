@@ -99,7 +99,7 @@ class Reader:
                 if self.ack:
                     await delivery.ack()
 
-    async def poll_until(self, count: int) -> list[bytes]:
+    async def until(self, count: int) -> list[bytes]:
         async with asyncio.timeout(PATIENCE_S):
             while len(self.seen) < count:
                 await asyncio.sleep(0.01)
@@ -122,7 +122,7 @@ async def test_what_is_published_is_delivered_unaltered_and_in_order(server: Ser
     async with reading(bus, "one") as reader:
         for number in range(20):
             await bus.publish("work.a", bytes([number]))
-        assert await reader.poll_until(20) == [bytes([number]) for number in range(20)]
+        assert await reader.until(20) == [bytes([number]) for number in range(20)]
         assert {delivery.subject for delivery in reader.seen} == {"work.a"}
         assert not any(delivery.redelivered for delivery in reader.seen)
 
@@ -131,7 +131,7 @@ async def test_what_was_published_before_the_consumer_came_is_delivered_too(serv
     bus = await ready(server)
     await bus.publish("work.early", b"1")
     async with reading(bus, "one") as reader:
-        assert await reader.poll_until(1) == [b"1"]
+        assert await reader.until(1) == [b"1"]
 
 
 async def test_a_consumer_hears_its_subjects_only(server: Server) -> None:
@@ -139,7 +139,7 @@ async def test_a_consumer_hears_its_subjects_only(server: Server) -> None:
     async with reading(bus, "one", "work.*.mine", "work.all.>") as reader:
         for subject in ("work.x.mine", "work.x.yours", "work.all.a.b", "work.x.y.mine", "work.end.mine"):
             await bus.publish(subject, subject.encode())
-        assert await reader.poll_until(3) == [b"work.x.mine", b"work.all.a.b", b"work.end.mine"]
+        assert await reader.until(3) == [b"work.x.mine", b"work.all.a.b", b"work.end.mine"]
 
 
 async def test_a_consumer_can_leave_out_a_subject_on_which_too_much_waits(server: Server) -> None:
@@ -168,18 +168,18 @@ async def test_two_consumers_each_get_everything(server: Server) -> None:
     async with reading(bus, "one") as first, reading(other, "two") as second:
         for number in range(5):
             await bus.publish("work.a", bytes([number]))
-        assert await first.poll_until(5) == await second.poll_until(5)
+        assert await first.until(5) == await second.until(5)
 
 
 async def test_a_consumer_resumes_from_its_place(server: Server) -> None:
     bus = await ready(server)
     async with reading(bus, "one") as reader:
         await bus.publish("work.a", b"1")
-        await reader.poll_until(1)
+        await reader.until(1)
     await bus.publish("work.a", b"2")
     again = await ready(server)
     async with reading(again, "one") as reader:
-        assert await reader.poll_until(1) == [b"2"]
+        assert await reader.until(1) == [b"2"]
 
 
 async def test_a_consumer_that_comes_back_for_more_subjects_hears_them_and_keeps_its_place(
@@ -189,13 +189,13 @@ async def test_a_consumer_that_comes_back_for_more_subjects_hears_them_and_keeps
     bus = await ready(server)
     async with reading(bus, "one", "work.a") as reader:
         await bus.publish("work.a", b"1")
-        await reader.poll_until(1)
+        await reader.until(1)
     again = await ready(server)
     async with reading(again, "one", "work.a", "work.b.>") as reader:
         await bus.publish("work.a", b"2")
-        await reader.poll_until(1)  # It listens: what came on a new subject before that is not for it.
+        await reader.until(1)  # It listens: what came on a new subject before that is not for it.
         await bus.publish("work.b.c", b"3")
-        assert await reader.poll_until(2) == [b"2", b"3"]
+        assert await reader.until(2) == [b"2", b"3"]
 
 
 async def test_what_a_stream_holds_is_read_in_order_with_its_time_and_then_there_is_an_end(
@@ -218,7 +218,7 @@ async def test_the_server_tells_when_a_consumer_last_took_a_message(server: Serv
     assert await bus.consumer_state(STREAM.name, "one") is None
     async with reading(bus, "one", "work.mine") as reader:
         await bus.publish("work.mine", b"1")
-        await reader.poll_until(1)
+        await reader.until(1)
     await bus.publish("work.mine", b"2")
     first, second = [kept.at async for kept in bus.read(STREAM.name, ("work.mine",))]
     seen = await bus.consumer_state(STREAM.name, "one")
@@ -283,7 +283,7 @@ async def test_a_message_brings_what_its_publisher_says_of_its_trace(server: Ser
     async with reading(bus, "one") as reader:
         await bus.publish("work.a", b"traced", TRACEPARENT)
         await bus.publish("work.a", b"not")
-        assert await reader.poll_until(2) == [b"traced", b"not"]
+        assert await reader.until(2) == [b"traced", b"not"]
         assert [delivery.traceparent for delivery in reader.seen] == [TRACEPARENT, None]
 
 
@@ -291,7 +291,7 @@ async def test_the_largest_message_is_no_smaller_for_being_traced(server: Server
     bus = await ready(server)
     async with reading(bus, "one") as reader:
         await bus.publish("work.a", bytes(STREAM.max_message_bytes), TRACEPARENT)
-        assert await reader.poll_until(1) == [bytes(STREAM.max_message_bytes)]
+        assert await reader.until(1) == [bytes(STREAM.max_message_bytes)]
 
 
 async def test_publishing_goes_on_after_the_server_was_away(server: Server) -> None:
@@ -306,7 +306,7 @@ async def test_publishing_goes_on_after_the_server_was_away(server: Server) -> N
         group.create_task(back())
         await bus.publish("work.a", b"patient")
     async with reading(bus, "one") as reader:
-        assert await reader.poll_until(1) == [b"patient"]
+        assert await reader.until(1) == [b"patient"]
 
 
 async def test_a_server_that_stays_away_is_said_to_be_unreachable(server: Server) -> None:
@@ -322,13 +322,13 @@ async def test_consumers_heal_when_the_server_was_killed_and_restarted(server: S
     bus, other = await ready(server), await ready(server)
     async with reading(other, "one") as reader:
         await bus.publish("work.a", b"before")
-        await reader.poll_until(1)
+        await reader.until(1)
         await server.down()
         await server.up(forget)
         await bus.publish("work.a", b"after")
         # The server may die before it has noted the first acknowledgement, and deliver that message again.
-        seen = await reader.poll_until(2)
-        assert b"after" in (seen if seen[-1] == b"after" else await reader.poll_until(3))
+        seen = await reader.until(2)
+        assert b"after" in (seen if seen[-1] == b"after" else await reader.until(3))
 
 
 async def test_only_messages_from_before_the_subscription_have_a_backlog_age(server: Server) -> None:
@@ -336,9 +336,9 @@ async def test_only_messages_from_before_the_subscription_have_a_backlog_age(ser
     await bus.publish("work.a", b"old")
     await asyncio.sleep(0.3)
     async with reading(bus, "one") as reader:
-        await reader.poll_until(1)
+        await reader.until(1)
         await bus.publish("work.a", b"new")
-        await reader.poll_until(2)
+        await reader.until(2)
     old, new = reader.seen
     assert old.backlog_age_s > 0.25
     assert new.backlog_age_s == 0
@@ -352,7 +352,7 @@ async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer(
     await bus.ensure_streams((STREAM,))
     async with reading(bus, "one", ack=False) as reader:
         await bus.publish("work.a", b"1")
-        assert await reader.poll_until(2) == [b"1", b"1"]
+        assert await reader.until(2) == [b"1", b"1"]
         assert [delivery.redelivered for delivery in reader.seen[:2]] == [False, True]
 
 
@@ -364,7 +364,7 @@ async def test_what_was_not_acknowledged_comes_again_to_nats_consumer(
         bus = await ready(server)
         async with reading(bus, "one", ack=False) as reader:
             await bus.publish("work.a", b"1")
-            assert (await reader.poll_until(2))[:2] == [b"1", b"1"]
+            assert (await reader.until(2))[:2] == [b"1", b"1"]
             assert [delivery.redelivered for delivery in reader.seen[:2]] == [False, True]
 
 

@@ -108,7 +108,7 @@ def test_several_threads_may_sign_at_once(cerberus: Cerberus, configure: Configu
 def test_a_false_signature_never_leaves_it(
     cerberus: Cerberus, configure: Configure, answer: Callable[[bytes], bytes]
 ) -> None:
-    cerberus.handle_request = answer
+    cerberus.answer = answer
     error = refusal(configure(cerberus.port))
     assert error.reason is Reason.SIGNER_FALSE
     assert KEY_ID in error.detail
@@ -143,7 +143,7 @@ def test_its_secrets_are_in_no_repr_error_or_log(cerberus: Cerberus, configure: 
     config = configure(cerberus.port)
     with capture_logs() as logs, CerberusSigner.open(config, MCL) as signer:
         signer.self_test()
-        cerberus.handle_request = lambda _: response(API_KEY.encode() + PASSWORD.encode())
+        cerberus.answer = lambda _: response(API_KEY.encode() + PASSWORD.encode())
         with pytest.raises(SignerError) as caught:
             signer.sign(DIGEST)
         shown = f"{config!r} {config} {signer!r} {signer} {caught.value!r} {caught.value} {logs}"

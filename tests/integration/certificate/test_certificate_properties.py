@@ -266,7 +266,7 @@ async def test_without_witnesses_the_sign_of_their_offset_is_the_one_bit_that_ma
 async def test_no_bit_of_any_certificate_may_change(verifier: Verifier, case: Case, bits: list[int]) -> None:
     encoded = case.certificate.encode()
     places = [bit % (8 * len(encoded)) for bit in bits]
-    assume(case.non_signer_indices > 0 or SIGN_OF_WITNESSES not in places)
+    assume(case.absent > 0 or SIGN_OF_WITNESSES not in places)
     await asyncio.gather(*(refused(verifier, encoded, bit, case) for bit in places))
 
 
@@ -310,7 +310,7 @@ async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
     verifier: Verifier, spoil: Spoil, data: st.DataObject
 ) -> None:
     reason, absent = SPOILT[spoil]
-    case = data.draw(cases(smallest=absent + 1).filter(lambda one: one.non_signer_indices >= absent))
+    case = data.draw(cases(smallest=absent + 1).filter(lambda one: one.absent >= absent))
     spoilt = spoil(case)
     assert spoilt != case.certificate
     assert judge(spoilt.encode(), case.table) == reason

@@ -62,7 +62,7 @@ async def test_the_proxy_passes_a_batch_on_and_counts_each_request_in_it(guarded
     async with guarded() as (_, proxy), proxy.session.post(proxy.url, json=batch, headers=WANTED) as answer:
         assert answer.status == 200
         assert len(await answer.json()) == len(batch)
-    assert proxy.asked == {"eth_chainId": 2, "eth_blockNumber": 1}
+    assert proxy.request_counts == {"eth_chainId": 2, "eth_blockNumber": 1}
 
 
 async def test_each_endpoint_gets_its_headers_from_a_file_or_the_environment(
@@ -76,8 +76,8 @@ async def test_each_endpoint_gets_its_headers_from_a_file_or_the_environment(
         headers = {"rpc_headers": {"env": VARIABLE}, "fallback_rpc_headers": [{"file": str(file)}]}
         async with EvmChain.connect(config(world, quorum=2, **urls, **headers)) as chain:
             assert await chain.aggregators() == await world.chain.aggregators()
-        assert proxy.asked["eth_call"]
-        assert other.asked["eth_call"]
+        assert proxy.request_counts["eth_call"]
+        assert other.request_counts["eth_call"]
     assert VARIABLE not in os.environ, "or the AVS's code had it"
 
 

@@ -206,7 +206,7 @@ async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_f
     async with several(3, quorum=2) as net:
         emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
-        net.endpoints[0].max_block_range = net.endpoints[1].max_block_range = 2
+        net.endpoints[0].most_blocks = net.endpoints[1].most_blocks = 2
         read = partial(net.chain.logs_matching, emitter, (b"\x01" * 32,))
         found = [log async for _, logs in read_in_ranges(read, BlockNumber(0), head) for log in logs]
         assert [log.data for log in found] == [b"\x02" * 32]

@@ -85,7 +85,7 @@ async def bad_day(shared_chain: SharedChain) -> AsyncIterator[Day]:
                 chain,
                 deployed.admin,
                 timeout_s=TIMEOUT_S,
-                nonces=NonceTracker(patience_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+                nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
             )
             event = (await sender.send(RegisterWorkflow(ONE_PHASE))).events[0].event
             assert isinstance(event, WorkflowRegistered)
@@ -191,7 +191,7 @@ async def test_a_restarted_sender_pays_nothing_twice_and_clears_what_is_stuck(
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(patience_s=5.0, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+            nonces=NonceTracker(fee_bump_after_s=5.0, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         )
         again = asyncio.create_task(restarted.send(submission))
         await asyncio.sleep(5 * LOOK_S)
@@ -216,7 +216,7 @@ async def test_what_an_earlier_run_left_stuck_is_outbid_and_the_way_is_free(
             day.chain,
             day.sender.account,
             timeout_s=TIMEOUT_S,
-            nonces=NonceTracker(patience_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+            nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         )
         assert started(await mined(day, restarted.send(day.run(b"new")))) == b"new"
         assert await payloads(day) == [b"new"]
@@ -274,7 +274,7 @@ async def test_nothing_is_sent_or_offered_more_for_while_the_endpoint_serves_ano
                 chain,
                 day.sender.account,
                 timeout_s=TIMEOUT_S,
-                nonces=NonceTracker(patience_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+                nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
             )
             sending = asyncio.create_task(sender.send(day.run(b"once")))
             await until(lambda: _waits(day, 1))

@@ -194,7 +194,7 @@ async def test_whatever_else_it_says_is_no_signature(signer: Web3Signer, said: s
 
     account = account_of(signer)
     await asyncio.to_thread(account.sign, DIGEST)
-    signer.handle_request = answer
+    signer.answer = answer
     assert (await refused_digest(account)).reason is Reason.SIGNER_FALSE
     assert (await refused_transaction(account)).reason is Reason.SIGNER_FALSE
     error = await refused_digest(account_of(signer))
@@ -209,7 +209,7 @@ async def test_a_status_of_http_is_no_signature(signer: Web3Signer, status: int,
     async def answer(_: web.Request) -> web.Response:
         return web.Response(status=status, headers={"Location": "/elsewhere"})
 
-    signer.handle_request = answer
+    signer.answer = answer
     account = account_of(signer)
     assert (await refused_transaction(account)).reason is reason
     assert (await refused_digest(account)).reason is reason
@@ -227,7 +227,7 @@ async def test_a_host_that_the_server_does_not_list_is_told_with_the_setting(
     async def answer(_: web.Request) -> web.Response:
         return web.Response(status=403, text=said, content_type="application/json")
 
-    signer.handle_request = answer
+    signer.answer = answer
     for error in (await refused_transaction(account_of(signer)), await refused_digest(account_of(signer))):
         assert error.reason is Reason.SIGNER_REFUSED
         assert "Host not authorized" in error.detail
@@ -243,7 +243,7 @@ async def test_a_server_that_takes_too_long_is_not_waited_for(signer: Web3Signer
             await asyncio.sleep(0.1)
         return response
 
-    signer.handle_request = answer
+    signer.answer = answer
     error = await refused_transaction(account_of(signer, timeout_s=0.3))
     assert error.reason is Reason.SIGNER_UNREACHABLE
     assert "TimeoutError" in error.detail
@@ -257,7 +257,7 @@ async def test_an_answer_without_end_is_cut_off(signer: Web3Signer) -> None:
             await response.write(b" " * 65_536)
         return response
 
-    signer.handle_request = answer
+    signer.answer = answer
     error = await refused_transaction(account_of(signer))
     assert "longer than 1048576 bytes" in error.detail
 

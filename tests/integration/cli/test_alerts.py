@@ -30,7 +30,7 @@ async def test_the_webhook_gets_an_alert_and_its_end_and_a_wrong_token_is_told_w
         ask = ("alerts", "test", "aggregator", "--config", file)
         ran = await asyncio.to_thread(commands.run, *ask, cwd=tmp_path)
         assert ran.returncode == 0, ran.stderr
-        assert [status for status, _ in pager.as_data("HourglassTest")] == ["firing", "resolved"]
+        assert [status for status, _ in pager.told("HourglassTest")] == ["firing", "resolved"]
         assert PATH not in ran.stdout
 
         token.write_text("another token")

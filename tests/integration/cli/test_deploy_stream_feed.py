@@ -53,7 +53,7 @@ class Ticker:
     """A chain with a registered stream."""
 
     anvil: DevelopmentChain
-    deployed_address: Deployment
+    deployed: Deployment
     world: ChainUnderTest
     network_file: Path
 
@@ -132,7 +132,7 @@ async def test_options_set_the_limits_and_impossible_ones_are_rejected(ticker: T
 
 
 async def test_a_released_feed_still_takes_values_and_shows_that_it_has_no_limits(ticker: Ticker) -> None:
-    deployed, creator = ticker.deployed_address, str(ticker.world.admin.address)
+    deployed, creator = ticker.deployed, str(ticker.world.admin.address)
     stream = ticker.anvil.chain_id, str(deployed.state_machine), creator, keccak(b"ticker"), 0, keccak(b"")
     signers = (
         (str(MAIN_SET_ID.avs), MAIN_SET_ID.number),

@@ -87,7 +87,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
     network: LocalNetwork,
 ) -> None:
     async with faulty_endpoint(network.anvil.rpc_url) as endpoint:
-        endpoint.max_block_range = 3
+        endpoint.most_blocks = 3
 
         def limited(settings: dict[str, Any], _: Path) -> None:
             settings["chain"]["rpc_url"] = endpoint.url
@@ -148,7 +148,7 @@ async def test_a_websocket_with_headers_is_as_good(
 
         findings = await examined(network, node, guarded)
     assert ills(findings) == []
-    assert endpoint.asked["eth_subscribe"], "whether it announces new blocks"
+    assert endpoint.request_counts["eth_subscribe"], "whether it announces new blocks"
     assert "s3cr3t" not in str(findings)
 
 

@@ -47,19 +47,19 @@ class Network:
     """A chain with this release's contracts, and an empty project folder."""
 
     anvil: DevelopmentChain
-    deployed_address: Deployment
+    deployed: Deployment
     world: ChainUnderTest
     folder: Path
 
     @property
     def chain_settings(self) -> dict[str, Any]:
         names = "state_machine", "deliveries", "schedules"
-        addresses = {name: str(getattr(self.deployed_address, name)) for name in names}
+        addresses = {name: str(getattr(self.deployed, name)) for name in names}
         return {"rpc_url": self.anvil.rpc_url, "chain_id": self.anvil.chain_id, **addresses}
 
     async def doctor(self, *options: str, chain: dict[str, str] | None = None, **settings: Any) -> Any:
         file = self.folder / "network.yaml"
-        defaults = {"chain": self.chain_settings | (chain or {}), "judge": str(self.deployed_address.judge)}
+        defaults = {"chain": self.chain_settings | (chain or {}), "judge": str(self.deployed.judge)}
         file.write_text(yaml.safe_dump(defaults | settings))
         words = "doctor", "contracts", "--network", str(file), "--json", *options
         ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
@@ -68,8 +68,8 @@ class Network:
 
     def arguments(self, name: str) -> tuple[object, ...]:
         """Constructor arguments that both the released and the current contract accept."""
-        machine, table = str(self.deployed_address.state_machine), str(self.deployed_address.operator_table)
-        consumer = str(self.deployed_address.deliveries), str(self.world.admin.address), "w"
+        machine, table = str(self.deployed.state_machine), str(self.deployed.operator_table)
+        consumer = str(self.deployed.deliveries), str(self.world.admin.address), "w"
         operator_set = str(MAIN_SET_ID.avs), MAIN_SET_ID.number
         source = 1, machine, machine, bytes(32), 0, bytes(32), operator_set, table, False, 6_667, 60
         return {
@@ -91,7 +91,7 @@ class Network:
         workflow = await self.world.register_workflow(TWO_PHASES)
         for index, consumer in zip((FIRST, SECOND), consumers, strict=True):
             await self.world.send(
-                build_set_consumer_call(self.deployed_address.deliveries, workflow, index, Consumer(consumer))
+                build_set_consumer_call(self.deployed.deliveries, workflow, index, Consumer(consumer))
             )
 
 
@@ -130,8 +130,8 @@ async def test_current_contracts_and_sound_released_ones_pass(network: Network) 
     "fixture", [released_schedules.FIRST, released_schedules.SECOND], ids=["first", "second"]
 )
 async def test_released_contracts_in_settings_and_project_are_named(network: Network, fixture: Path) -> None:
-    machine = network.deployed_address.state_machine
-    await put_behind_proxy(network.anvil, network.deployed_address, "0.5.0")
+    machine = network.deployed.state_machine
+    await put_behind_proxy(network.anvil, network.deployed, "0.5.0")
     schedules = await released_schedules.deployed_beside(network.anvil, machine, fixture)
     judge, guard, feed = [
         await network.released(name) for name in ("EquivocationJudge", "FixedCall", "StreamFeed")
@@ -159,7 +159,7 @@ async def test_consumers_are_named_until_a_new_version_replaces_them(network: Ne
 
 
 async def test_a_destination_chain_is_checked_or_reported_as_unknown(network: Network) -> None:
-    world, deployed = network.world, network.deployed_address
+    world, deployed = network.world, network.deployed
     reports = await deploy(
         evm(world), world.admin, "Reports", str(deployed.state_machine), str(deployed.deliveries)
     )

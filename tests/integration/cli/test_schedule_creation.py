@@ -37,7 +37,7 @@ class User:
     """Runs commands in a folder with a network's file, a key and a workflow."""
 
     def __init__(self, folder: Path, chain: DevelopmentChain, deployed: Deployment) -> None:
-        self.folder, self.deployed_address = folder, deployed
+        self.folder, self.deployed = folder, deployed
         self.write_key("owner.key", deployed.admin)
         self.use(chain.rpc_url, chain.chain_id)
         self.write_workflow()
@@ -53,8 +53,7 @@ class User:
 
     def use(self, rpc_url: str, chain_id: int) -> None:
         contracts = {
-            name: str(getattr(self.deployed_address, name))
-            for name in ("state_machine", "deliveries", "schedules")
+            name: str(getattr(self.deployed, name)) for name in ("state_machine", "deliveries", "schedules")
         }
         settings = {
             "chain": {"rpc_url": rpc_url, "chain_id": chain_id} | contracts,

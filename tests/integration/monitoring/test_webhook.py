@@ -85,7 +85,7 @@ def at_once(url: str, token: Path | None) -> AlertsConfig:
 
 
 def states(pager: Pager, alert: str) -> list[str]:
-    return [status for status, _ in pager.as_data(alert)]
+    return [status for status, _ in pager.told(alert)]
 
 
 async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: Path) -> None:
@@ -96,7 +96,7 @@ async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: P
         node.ether, node.evidence_at = 1.0, time.time()
         await pager.until(lambda one: states(one, "HourglassBalanceLow") == ["firing", "resolved"])
         await pager.until(lambda one: states(one, "HourglassEvidenceFound") == ["firing"])
-    (_, alert), _ = pager.as_data("HourglassBalanceLow")
+    (_, alert), _ = pager.told("HourglassBalanceLow")
     assert alert["annotations"]["summary"] == "The account of 0xaa has 0.01 ether left."
 
 
@@ -113,7 +113,7 @@ async def test_one_that_is_away_delays_nothing_is_logged_once_and_hears_the_pres
             await node.until_looked_at()
             pager.status = 200
             await pager.until(
-                lambda one: bool(one.as_data("HourglassBalanceLow") and one.as_data("HourglassEvidenceFound"))
+                lambda one: bool(one.told("HourglassBalanceLow") and one.told("HourglassEvidenceFound"))
             )
     warnings = [one for one in logs if one["log_level"] == "warning"]
     assert [one["reason"] for one in warnings] == ["webhook_unreachable"]

@@ -45,8 +45,8 @@ def test_whatever_happens_the_twin_says_what_the_contract_says(part: int) -> Non
         @given(definitions(), st.lists(actions, min_size=10, max_size=25))
         def tell(definition: WorkflowDefinition, told: Sequence[Action]) -> None:
             story = Story(pair)
-            runner.run(story.log_event(definition, told))
-            happened.update(story.scan_events)
+            runner.run(story.tell(definition, told))
+            happened.update(story.happened)
 
         try:
             tell()

@@ -90,8 +90,8 @@ async def hurt_network() -> AsyncIterator[tuple[Stage, ExecutionId]]:
         who = network.operators
         MOODS.slow, MOODS.wrong, MOODS.raising = {who[3]}, {who[4]}, {who[5]}
         network.agents[0].cancel()
-        stage.rewind_to(1, Link(can_send=False, can_receive=False))
-        stage.rewind_to(2, Link(can_send=False))
+        stage.cut(1, Link(can_send=False, can_receive=False))
+        stage.cut(2, Link(can_send=False))
         stage.node(6).io.reader.chain = MemoryChain(network.ledger, lag=1_000)
         members = OperatorSetId(network.ledger.home.avs, 1)
         signer = stage.node(7).connections.signer

@@ -220,7 +220,7 @@ class Story:
     """One fault."""
 
     what: str
-    log_event: Callable[[Stage], Awaitable[Explanation]]
+    tell: Callable[[Stage], Awaitable[Explanation]]
     cause: Reason
 
 

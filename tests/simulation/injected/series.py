@@ -33,7 +33,7 @@ def cuts(tick: int, *who: int) -> Callable[[Stage, int], None]:
     def act(stage: Stage, now: int) -> None:
         if now == tick:
             for one in who:
-                stage.rewind_to(one, Link(can_send=False, can_receive=False))
+                stage.cut(one, Link(can_send=False, can_receive=False))
 
     return act
 
@@ -44,12 +44,12 @@ def cuts_for_a_while(first: int, last: int, *who: int) -> Callable[[Stage, int],
     def act(stage: Stage, now: int) -> None:
         if now == first:
             for one in who:
-                stage.rewind_to(one, Link(can_send=False, can_receive=False))
+                stage.cut(one, Link(can_send=False, can_receive=False))
         if now == last + 1:
             # Before, they would still sign the tick that has just closed.
             stage.network.ledger.advance(TOLERANCE_S)
             for one in who:
-                stage.rewind_to(one, Link())
+                stage.cut(one, Link())
 
     return act
 
@@ -95,7 +95,7 @@ class TickStory:
 
         return workflow
 
-    async def log_event(self, stage: Stage) -> Explanation:
+    async def tell(self, stage: Stage) -> Explanation:
         """Live through it, and ask why in each tick and at the end."""
         execution = await stage.execute(self.workflow(stage))
         for tick in range(1, TICKS + 1):

@@ -73,7 +73,7 @@ class Stage:
         assert isinstance(bus, MemoryBus)
         return bus
 
-    def rewind_to(self, index: int, link: Link) -> None:
+    def cut(self, index: int, link: Link) -> None:
         """Break its wire, or a half of it."""
         bus = self.bus_of(index)
         bus.link, bus.publish_timeout_s = link, 0.2

@@ -290,12 +290,12 @@ class Elsewhere:
     """The contract on another chain, and of which results it was asked."""
 
     delivered: bool
-    expected_signers: list[Any] = field(default_factory=list)
+    asked: list[Any] = field(default_factory=list)
 
     async def terms(self) -> None: ...
 
     async def is_delivered(self, *asked: Any) -> bool:
-        self.expected_signers.append(asked)
+        self.asked.append(asked)
         return self.delivered
 
 
@@ -306,7 +306,7 @@ async def test_a_delivery_on_another_chain_is_looked_for_there() -> None:
         there = Elsewhere(arrived)
         searched = SearchCache(WatchedChains(home, {ChainId(8_453): cast("Any", there)}))
         assert await verdict(condition, logs=logs, searched=searched) is meant
-        assert there.expected_signers == [(samples.view().workflow_id, FIRST, 7)]
+        assert there.asked == [(samples.view().workflow_id, FIRST, 7)]
     assert logs.asked == [], "nothing on this chain tells it"
 
     with pytest.raises(ChainError, match="Chain 10 is not listed in the agent's `chains`"):

@@ -60,7 +60,7 @@ OTHER_PROPOSAL = samples.proposal(turn_of(0), {0: 7, 1: 8, 3: 9})
 def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order() -> None:
     found = evidence()
     operator = Operator(found)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.steps == [
         ("recall", samples.OBSERVATION_SLOT),
         ("look", samples.OBSERVATION_SLOT, REQUEST),
@@ -73,10 +73,10 @@ def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order(
 def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_reduces_to() -> None:
     found = evidence(PhaseType.COORDINATION)
     operator = Operator(found, work=b"\x07", reduce=b"\x08")
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     unsigned = UnsignedObservation(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"\x07")
     assert operator.steps[-1] == ("observe", unsigned)
-    operator.can_receive(PROPOSAL)
+    operator.hears(PROPOSAL)
     assert operator.steps[-3:] == [
         ("look", samples.OBSERVATION_SLOT, PROPOSAL),
         ("reduce", PROPOSAL, found),
@@ -88,7 +88,7 @@ def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_redu
 def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> None:
     found, met = evidence(PhaseType.CONDITIONAL), ConditionMet(held_since=object())  # type: ignore[arg-type]
     operator = Operator(found, judge=met)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.steps[2:4] == [("judge", REQUEST, found), ("work", REQUEST, found, met)]
 
 
@@ -96,13 +96,13 @@ def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_as
     unmet = Rejection(Reason.CONDITION_UNMET, "It waits.")
     operator = Operator(evidence(PhaseType.CONDITIONAL), judge=unmet)
     operator.looks_again = True
-    operator.can_receive(REQUEST)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
+    operator.hears(REQUEST)
     assert operator.reported == [unmet]
     assert operator.refusals == [Reason.CONDITION_UNMET.code] * 2, "who asks meanwhile is told the same"
     assert operator.names == ["recall", "look", "judge"]
     operator.outcomes["look"] = evidence(PhaseType.CONDITIONAL, status=PhaseStatus.COMPLETED)
-    operator.rechecks(REQUEST)
+    operator.looks(REQUEST)
     assert operator.reason is Reason.PHASE_NOT_OPEN
     assert len(operator.published) == 2, "it was there in time: nobody need hear that the phase is over"
 
@@ -112,9 +112,9 @@ def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_as
 
 def test_a_repeated_request_is_answered_from_memory_without_working_again() -> None:
     operator = Operator(evidence())
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     steps = list(operator.steps)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.steps == steps
     assert operator.published[0] == operator.published[1]
 
@@ -124,83 +124,83 @@ def test_after_a_restart_the_journal_answers_attestations_before_the_observation
     second = samples.attestation(0, b"b", samples.OBSERVATION_SLOT.in_round(Round(1)))
     mine = samples.observation_message(0, 7)
     operator = Operator(recall=SignedBefore(mine, (first, second)))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.published == [first, second, mine]
 
 
 def test_an_aggregator_that_asks_again_hears_that_the_handler_still_runs_and_no_other_does() -> None:
     operator = Operator(evidence(), work=WAITS)
     another = replace(REQUEST, aggregator=samples.AGGREGATORS[1].address)
-    operator.can_receive(REQUEST)
-    operator.can_receive(another)
+    operator.hears(REQUEST)
+    operator.hears(another)
     assert operator.published == [], "two aggregators ask at the same time"
     for one in (REQUEST, another):
-        operator.can_receive(one)
+        operator.hears(one)
     assert operator.refusals == [Reason.STILL_WORKING.code] * 2
     assert len(operator.did("work")) == 1
 
 
 def test_a_request_that_was_checked_while_another_began_the_work_starts_it_no_second_time() -> None:
     operator = Operator(WAITS, work=WAITS)
-    slow = operator.can_receive(replace(REQUEST, payload=b"something else"))
+    slow = operator.hears(replace(REQUEST, payload=b"something else"))
     operator.outcomes["look"] = evidence()
-    operator.can_receive(REQUEST)
-    slow.exit_code_fds(evidence(inputs_hash=REQUEST.inputs_hash))
-    other = operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
+    slow.ends(evidence(inputs_hash=REQUEST.inputs_hash))
+    other = operator.hears(REQUEST)
     assert other.step is None
     assert len(operator.did("work")) == 1
 
 
 def test_a_handler_that_failed_is_run_again_when_asked_again() -> None:
     operator = Operator(evidence(), work=Rejection(Reason.HANDLER_FAILED, "down"))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.refusals == [Reason.HANDLER_FAILED.code]
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert len(operator.did("work")) == 2
 
 
 def test_a_request_that_wants_others_only_is_left_to_them() -> None:
     operator = Operator()
-    operator.can_receive(samples.request(wanted=(samples.OPERATORS[1],)))
+    operator.hears(samples.request(wanted=(samples.OPERATORS[1],)))
     assert operator.steps == operator.published == []
 
 
 def test_a_journal_that_is_slow_is_read_once() -> None:
     operator = Operator(evidence(), recall=WAITS)
-    first = operator.can_receive(REQUEST)
-    assert operator.can_receive(REQUEST).step is None
-    first.exit_code_fds(SignedBefore(None, ()))
+    first = operator.hears(REQUEST)
+    assert operator.hears(REQUEST).step is None
+    first.ends(SignedBefore(None, ()))
     assert operator.names == ["recall", "look", "work", "attest"]
 
 
 def test_a_journal_that_fails_is_read_again_when_asked_again() -> None:
     operator = Operator(evidence(), recall=Rejection(Reason.JOURNAL_UNAVAILABLE))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.refusals == [Reason.JOURNAL_UNAVAILABLE.code]
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.names == ["recall"] * 2, "nothing is worked that may be signed already"
 
 
 def test_while_the_chain_is_read_the_same_question_does_not_have_it_read_again() -> None:
     operator = Operator(WAITS)
-    slow = operator.can_receive(REQUEST)
+    slow = operator.hears(REQUEST)
     by_another = replace(REQUEST, aggregator=samples.OPERATORS[1], wanted=(ME.operator,))
-    assert operator.can_receive(by_another).step is None
-    slow.exit_code_fds(Rejection(Reason.CHAIN_UNREACHABLE))
+    assert operator.hears(by_another).step is None
+    slow.ends(Rejection(Reason.CHAIN_UNREACHABLE))
     assert operator.refusals == [Reason.CHAIN_UNREACHABLE.code]
-    assert operator.can_receive(by_another).step == ("look", samples.OBSERVATION_SLOT, by_another)
+    assert operator.hears(by_another).step == ("look", samples.OBSERVATION_SLOT, by_another)
 
 
 def test_whoever_asks_for_something_else_meanwhile_hides_no_honest_question() -> None:
     operator = Operator(WAITS)
-    operator.can_receive(replace(REQUEST, inputs_hash=InputsHash(b"\x66" * 32)))
-    assert operator.can_receive(REQUEST).step == ("look", samples.OBSERVATION_SLOT, REQUEST)
+    operator.hears(replace(REQUEST, inputs_hash=InputsHash(b"\x66" * 32)))
+    assert operator.hears(REQUEST).step == ("look", samples.OBSERVATION_SLOT, REQUEST)
 
 
 def test_a_proposal_that_is_sent_again_is_looked_at_once() -> None:
     operator = Operator(WAITS)
-    assert operator.can_receive(PROPOSAL).step is not None
-    assert operator.can_receive(PROPOSAL).step is None
+    assert operator.hears(PROPOSAL).step is not None
+    assert operator.hears(PROPOSAL).step is None
 
 
 # ── What is refused ───────────────────────────────────────────────────────────────────────────────────
@@ -210,19 +210,19 @@ def test_the_chain_chooses_the_set_that_is_signed_for_and_told_and_no_message_th
     None
 ):
     operator = Operator(evidence(), operator_set=OperatorSetId(samples.SET.avs, 2))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.steps[-1] == ("attest", TO_SIGN)
     operator = Operator(
         evidence(), operator_set=OperatorSetId(samples.SET.avs, 2), work=Rejection(Reason.HANDLER_FAILED)
     )
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert [one.operator_set for one in operator.published] == [samples.SET]
 
 
 def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> None:
     said = f"401 for https://a.com/price?apikey=hunter2 {'and so on ' * 50}(workflow.py, line 9)"
     operator = Operator(evidence(), work=Rejection(Reason.HANDLER_FAILED, said))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.reported[0].detail == said
     (refusal,) = operator.published
     assert isinstance(refusal, Refusal)
@@ -247,22 +247,22 @@ def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> Non
 )
 def test_what_the_chain_does_not_confirm_is_refused(changed: dict[str, Any], reason: Reason) -> None:
     operator = Operator(evidence(**changed))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.reason is reason
     assert operator.names == ["recall", "look"]
 
 
 def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:
     operator = Operator(evidence(status=PhaseStatus.COMPLETED))
-    operator.can_receive(REQUEST)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
+    operator.hears(REQUEST)
     assert [one.reason for one in operator.reported] == [Reason.PHASE_NOT_OPEN] * 2
     assert operator.refusals == [Reason.PHASE_NOT_OPEN.code]
 
 
 def test_an_altered_payload_is_refused_although_its_hash_was_copied() -> None:
     operator = Operator(evidence())
-    operator.can_receive(samples.request(payload=b"other"))
+    operator.hears(samples.request(payload=b"other"))
     assert operator.reason is Reason.INPUTS_MISMATCH
 
 
@@ -279,25 +279,25 @@ def test_a_request_of_another_chain_or_contract_is_not_even_looked_up(
     changed: dict[str, Any] = {field: value}
     elsewhere = samples.OBSERVATION_SLOT._replace(**changed)
     operator = Operator(slot=elsewhere)
-    operator.can_receive(samples.request(slot=elsewhere))
+    operator.hears(samples.request(slot=elsewhere))
     assert operator.reason is reason
     assert operator.steps == operator.published == [], "no aggregator waits for this refusal"
 
 
 def test_an_operator_outside_the_table_does_not_work() -> None:
     operator = Operator(evidence(), replace(ME, operator=Address(b"\x99" * 20)))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.reason is Reason.NOT_A_MEMBER
 
 
 def test_an_operator_works_with_its_registered_key_and_says_so_if_it_has_another_one() -> None:
     registered = Signer(MemoryJournal(), samples.operator_keys(0)).public_keys
     operator = Operator(evidence(), replace(ME, public_keys=registered))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.did("work")
     keys = {(samples.SET, CurveType.BN254): samples.TABLE.operators[1].pubkey_g1.to_bytes()}
     operator = Operator(evidence(), replace(ME, public_keys=keys))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.reason is Reason.KEY_UNREGISTERED
 
 
@@ -308,11 +308,11 @@ def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_s
     message: Any, phase_type: PhaseType
 ) -> None:
     operator = Operator(evidence(phase_type, block=BlockNumber(15)), replace(ME, confirmations=6))
-    operator.can_receive(message)
+    operator.hears(message)
     assert operator.reason is Reason.PHASE_NOT_OPEN
     assert not operator.did("attest")
     operator.outcomes["look"] = evidence(phase_type, block=BlockNumber(16))
-    operator.can_receive(message)
+    operator.hears(message)
     assert operator.did("attest"), "asked again"
 
 
@@ -321,7 +321,7 @@ def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_s
 
 def test_a_refused_signature_is_told_and_nothing_is_published_in_its_place() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.WOULD_EQUIVOCATE))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.refusals == [Reason.WOULD_EQUIVOCATE.code]
     assert len(operator.published) == 1
 
@@ -329,17 +329,17 @@ def test_a_refused_signature_is_told_and_nothing_is_published_in_its_place() -> 
 def test_what_could_not_be_signed_is_signed_later_and_not_worked_again() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.JOURNAL_UNAVAILABLE))
     for _ in range(3):
-        operator.can_receive(REQUEST)
+        operator.hears(REQUEST)
     assert operator.did("attest") == [("attest", TO_SIGN)] * 3
     assert len(operator.did("work")) == 1
 
 
 def test_what_could_not_be_signed_is_worked_again_if_the_chain_says_something_else_since() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.BELOW_WATERMARK))
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     since = ReferenceTimestamp(samples.TIMESTAMP + 12)
     operator.outcomes["look"] = evidence(reference_timestamp=since)
-    operator.can_receive(samples.request(reference_timestamp=since))
+    operator.hears(samples.request(reference_timestamp=since))
     assert len(operator.did("work")) == 2
 
 
@@ -347,9 +347,9 @@ def test_a_proposal_that_can_t_be_signed_lets_no_second_handler_start() -> None:
     operator = Operator(
         evidence(PhaseType.COORDINATION), work=WAITS, attest=Rejection(Reason.JOURNAL_UNAVAILABLE)
     )
-    operator.can_receive(REQUEST)
-    operator.can_receive(PROPOSAL)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
+    operator.hears(PROPOSAL)
+    operator.hears(REQUEST)
     assert len(operator.did("work")) == 1
 
 
@@ -358,7 +358,7 @@ def test_a_proposal_that_can_t_be_signed_lets_no_second_handler_start() -> None:
 
 def judged(proposed: Any, **changes: Any) -> Operator:
     operator = Operator(evidence(PhaseType.COORDINATION, **changes))
-    operator.can_receive(proposed)
+    operator.hears(proposed)
     return operator
 
 
@@ -404,20 +404,18 @@ def test_a_proposal_from_the_future_is_refused_and_taken_when_its_time_has_come(
 
 def test_a_proposal_for_a_phase_that_takes_none_is_refused() -> None:
     operator = Operator(evidence())
-    operator.can_receive(PROPOSAL)
+    operator.hears(PROPOSAL)
     assert operator.reason is Reason.WRONG_ROUND
 
 
 def test_a_second_different_proposal_in_one_round_is_refused_and_named() -> None:
     operator = Operator(evidence(PhaseType.COORDINATION), reduce=WAITS)
-    first = operator.can_receive(PROPOSAL)
-    operator.can_receive(OTHER_PROPOSAL)
+    first = operator.hears(PROPOSAL)
+    operator.hears(OTHER_PROPOSAL)
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code]
-    assert operator.can_receive(PROPOSAL).step == ("reduce", PROPOSAL, operator.outcomes["look"]), (
-        "the same again"
-    )
-    first.exit_code_fds(b"\x08")
-    operator.can_receive(OTHER_PROPOSAL)
+    assert operator.hears(PROPOSAL).step == ("reduce", PROPOSAL, operator.outcomes["look"]), "the same again"
+    first.ends(b"\x08")
+    operator.hears(OTHER_PROPOSAL)
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code] * 2
     assert operator.published[-1] == operator.published[1], "what was signed is said all the same"
     assert len(operator.did("attest")) == 1
@@ -425,13 +423,13 @@ def test_a_second_different_proposal_in_one_round_is_refused_and_named() -> None
 
 def test_a_later_round_is_taken_although_an_earlier_one_was_signed() -> None:
     operator = judged(PROPOSAL, open_for_s=20.0)
-    operator.can_receive(samples.proposal(turn_of(1), {0: 7, 1: 8, 2: 9}, round=1))
+    operator.hears(samples.proposal(turn_of(1), {0: 7, 1: 8, 2: 9}, round=1))
     assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0, 1]
 
 
 def test_a_reducer_that_fails_is_told_and_the_round_stays_open() -> None:
     operator = Operator(evidence(PhaseType.COORDINATION), reduce=Rejection(Reason.REDUCER_FAILED))
-    operator.can_receive(PROPOSAL)
+    operator.hears(PROPOSAL)
     assert operator.refusals == [Reason.REDUCER_FAILED.code]
-    operator.can_receive(OTHER_PROPOSAL)
+    operator.hears(OTHER_PROPOSAL)
     assert len(operator.did("reduce")) == 2

@@ -59,11 +59,11 @@ def started(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Chai
 
 def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_working_again() -> None:
     operator = Operator(foretold())
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     assert operator.built == BUILDS_ON
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     operator.outcomes["look"] = started()
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert operator.did("work") == [("work", AHEAD, foretold(), ConditionMet())]
     assert operator.did("attest") == [("attest", SIGNED_AHEAD), ("attest", SIGNED_LATER)]
     first, again, last = operator.published
@@ -74,7 +74,7 @@ def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_wo
 def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
     before = SIGNED_AHEAD.signed(ME.operator, b"signature")
     operator = Operator(started(), recall=SignedBefore(None, (before,)))
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert operator.did("work") == []
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
@@ -90,10 +90,10 @@ def test_what_was_signed_ahead_in_vain_is_worked_again_by_what_the_chain_says(
     changed: dict[str, Any],
 ) -> None:
     operator = Operator(foretold())
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     operator.outcomes["look"], operator.outcomes["work"] = started(**changed), b"other"
     payload = b"other" if "inputs_hash" in changed else samples.PAYLOAD
-    operator.can_receive(replace(LATER, payload=payload, **changed))
+    operator.hears(replace(LATER, payload=payload, **changed))
     assert operator.did("attest")[1:] == [("attest", replace(SIGNED_LATER, result=b"other", **changed))]
 
 
@@ -102,12 +102,12 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
     journaled = (SIGNED_AHEAD.signed(ME.operator, b"signature"),) if history == "in the journal" else ()
     operator = Operator(foretold(), recall=SignedBefore(None, journaled))
     if history == "in memory":
-        operator.can_receive(AHEAD)
+        operator.hears(AHEAD)
     table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_SPECULATIVE_ROUND + 1)
     operator.outcomes["look"], operator.outcomes["work"] = foretold(reference_timestamp=table), b"other"
     operator.published.clear()
     for _ in range(2):
-        operator.can_receive(replace(AHEAD, reference_timestamp=table, round=second))
+        operator.hears(replace(AHEAD, reference_timestamp=table, round=second))
     slot = samples.OBSERVATION_SLOT.in_round(second)
     expected = replace(SIGNED_AHEAD, slot=slot, reference_timestamp=table, result=b"other")
     assert operator.published == [expected.signed(ME.operator, b"signature")] * 2
@@ -121,8 +121,8 @@ def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
         FIRST_SPECULATIVE_ROUND - 1,
         *range(FIRST_SPECULATIVE_ROUND + 40, FIRST_SPECULATIVE_ROUND, -1),
     ):
-        operator.can_receive(replace(AHEAD, round=Round(round)))
-    operator.can_receive(AHEAD)
+        operator.hears(replace(AHEAD, round=Round(round)))
+    operator.hears(AHEAD)
     assert [unsigned.slot.round - FIRST_SPECULATIVE_ROUND for _, unsigned in operator.did("attest")] == [
         3,
         2,
@@ -136,23 +136,23 @@ def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
 
 def test_round_of_a_request_is_ignored_once_the_phase_has_started() -> None:
     operator = Operator(started())
-    operator.can_receive(replace(AHEAD, round=Round(FIRST_SPECULATIVE_ROUND + 1)))
+    operator.hears(replace(AHEAD, round=Round(FIRST_SPECULATIVE_ROUND + 1)))
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
 def test_what_certificates_do_not_start_is_refused() -> None:
     operator = Operator(foretold(status=PhaseStatus.PENDING))
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     assert operator.reason is Reason.UNKNOWN_EXECUTION
     assert operator.did("work") == []
 
 
 def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> None:
     operator = Operator(foretold(), work=Rejection(Reason.NOT_AHEAD, "Its code reads `ctx.chain`."))
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     assert operator.refusals == [Reason.NOT_AHEAD.code]
     operator.outcomes["look"], operator.outcomes["work"] = started(), b"result"
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
@@ -167,21 +167,21 @@ def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> Non
 )
 def test_only_what_earlier_results_decide_is_worked_ahead(phase: Any, may: bool) -> None:
     operator = Operator(replace(foretold(phase.phase_type), phase=phase))
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     assert bool(operator.did("attest")) is may
     assert may or operator.reason is Reason.NOT_AHEAD
 
 
 def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -> None:
     operator = Operator(foretold(PhaseType.COORDINATION), work=b"\x07", reduce=b"\x08")
-    operator.can_receive(AHEAD)
+    operator.hears(AHEAD)
     observed = operator.published[0]
     assert isinstance(observed, Observation)
     assert observed.slot == samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
-    operator.can_receive(_proposed_ahead(certified=CERTIFIED))
+    operator.hears(_proposed_ahead(certified=CERTIFIED))
     assert operator.did("attest") == [("attest", replace(SIGNED_AHEAD, slot=_own_round(), result=b"\x08"))]
     operator.outcomes["look"] = started(PhaseType.COORDINATION)
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert [one.slot for one in operator.published if isinstance(one, Observation)] == [
         observed.slot,
         samples.OBSERVATION_SLOT,
@@ -190,7 +190,7 @@ def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -
 
 def test_a_round_ahead_is_refused_once_the_chain_has_started_the_phase() -> None:
     operator = Operator(started(PhaseType.COORDINATION))
-    operator.can_receive(_proposed_ahead())
+    operator.hears(_proposed_ahead())
     assert operator.reason is Reason.WRONG_ROUND
 
 
@@ -235,7 +235,7 @@ def test_having_built_on_a_result_it_signs_no_other_for_the_same_inputs_and_tabl
     def signs(result: bytes, **changes: Any) -> bool:
         operator = Operator(started(PhaseType.COORDINATION, **changes), reduce=result)
         operator.completed = samples.view(status=PhaseStatus.COMPLETED, result_hash=keccak(b"first"))
-        operator.can_receive(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
+        operator.hears(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
         assert operator.did("attest") or operator.reason is Reason.BUILT_ON_ANOTHER
         return bool(operator.did("attest"))
 
@@ -265,10 +265,10 @@ def test_speculative_result_that_the_duty_missed_is_repeated_in_round_0() -> Non
 
     operator = Operator(started(), work=b"another result", attest=attest)
     signer.attest(SIGNED_AHEAD)
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert operator.refusals == [Reason.RESULT_SIGNED.code]
     operator.outcomes["recall"] = signer.recall
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert operator.published[-1] == samples.attestation(0, SIGNED_AHEAD.result)
 
 
@@ -286,5 +286,5 @@ def test_committed_operator_dates_round_0_by_the_execution_if_it_may_have_specul
     phase: Any, began: ChainTime
 ) -> None:
     operator = Operator(replace(started(phase.phase_type), phase=phase, speculation_since=BEGAN))
-    operator.can_receive(LATER)
+    operator.hears(LATER)
     assert operator.did("attest") == [("attest", replace(SIGNED_LATER, began=began))]

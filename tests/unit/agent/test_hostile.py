@@ -62,7 +62,7 @@ def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: An
 def test_nothing_is_kept_of_a_request_that_is_answered(outcomes: dict[str, Any]) -> None:
     """Anybody may ask for what does not exist, at a mebibyte each."""
     operator = Operator(**outcomes)
-    operator.can_receive(samples.request(payload=bytes(100_000)))
+    operator.hears(samples.request(payload=bytes(100_000)))
     assert operator.refusals
     assert len(repr(operator.duty)) < 10_000
 
@@ -183,10 +183,10 @@ async def test_a_duty_that_fails_takes_no_other_along(monkeypatch: pytest.Monkey
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
             await made._dispatch(samples.request())
-            assert made.under_way == 1
+            assert made.in_flight == 1
             await asyncio.sleep(0)
             assert not made.duties
-            assert made.under_way == 0
+            assert made.in_flight == 0
 
 
 # ── Any order ─────────────────────────────────────────────────────────────────────────────────────────
@@ -304,18 +304,18 @@ class AnyOrder(RuleBasedStateMachine):
     def request(self, tick: int, wanted: bool, after: After) -> None:
         operator = self.bench.operator(tick)
         others = () if wanted else samples.OPERATORS[1:]
-        self.on_message(operator, samples.request(slot=operator.duty.slot, wanted=others), after)
+        self.hear(operator, samples.request(slot=operator.duty.slot, wanted=others), after)
 
     @rule(which=st.integers(0, len(TICKS) - 1), after=AFTER)
     def certificate(self, which: int, after: After) -> None:
         one = TICKS[which]
         message = replace(samples.tick_certificate(one.tick, 0), certified=one)
-        self.on_message(self.bench.operator(0), message, after)
+        self.hear(self.bench.operator(0), message, after)
 
     @rule(which=st.integers(0, len(SERIES) - 1), round=st.integers(0, 2), after=AFTER)
     def series(self, which: int, round: int, after: After) -> None:
         message = samples.series_proposal(whose(round), *SERIES[which], round)
-        self.on_message(self.bench.operator(0), message, after)
+        self.hear(self.bench.operator(0), message, after)
 
     @rule(
         tick=st.sampled_from([0, 0, 1, 3]),
@@ -329,7 +329,7 @@ class AnyOrder(RuleBasedStateMachine):
             whose(round), tuple(samples.observation(one, one) for one in who), round
         )
         message = replace(message, slot=operator.duty.slot.in_round(Round(round)))
-        self.on_message(operator, message, after)
+        self.hear(operator, message, after)
 
     @rule(places=st.lists(st.integers(0, 10**6), min_size=1, max_size=12), after=AFTER)
     def perform(self, places: list[int], after: After) -> None:
@@ -337,8 +337,8 @@ class AnyOrder(RuleBasedStateMachine):
         for place in places:
             self.end(place, after)
 
-    def on_message(self, operator: Operator, message: Any, after: After) -> None:
-        self.bench.goes_on(operator, operator.can_receive(message))
+    def hear(self, operator: Operator, message: Any, after: After) -> None:
+        self.bench.goes_on(operator, operator.hears(message))
         for _ in range(after.steps):
             self.end(-1, after)
 
@@ -348,7 +348,7 @@ class AnyOrder(RuleBasedStateMachine):
             operator, answering = waiting.pop(place if place < 0 else place % len(waiting))
             assert answering.step is not None
             outcome = self.bench.outcome(answering.step, CHAINS[after.chain], after.good, after.value)
-            answering.exit_code_fds(outcome)
+            answering.ends(outcome)
             self.bench.goes_on(operator, answering)
 
     @rule(tick=st.sampled_from([0, 1, 2, 3]))

@@ -102,7 +102,7 @@ def test_a_merge_raises_the_watermark_and_never_lowers_it() -> None:
     mine.record_time(ChainTime(20), ChainTime(10))
     other.record_time(ChainTime(15), ChainTime(12))
     merge(page(other), mine)
-    assert (mine.watermark, mine.alive) == (12, 20)
+    assert (mine.watermark, mine.last_heartbeat) == (12, 20)
 
 
 @pytest.mark.parametrize(

@@ -81,7 +81,7 @@ def test_one_without_its_mark_is_none_that_an_agent_would_refuse(path: Path) -> 
     (path.parent / "journal.sqlite.mark").unlink()
     assert inspect_journal(path) == JournalState(commits=2, alive=None, may_be_outdated=True)
     with Journal.open(path) as journal:
-        assert journal.alive is None
+        assert journal.last_heartbeat is None
 
 
 def test_what_is_no_journal_is_told(path: Path) -> None:
@@ -108,4 +108,4 @@ def test_an_agent_that_starts_waits_for_whoever_looks_at_it(path: Path) -> None:
         assert driver.stdout is not None
         assert driver.stdout.readline() == "looking\n"
         with Journal.open(path) as journal:
-            assert journal.alive == 1
+            assert journal.last_heartbeat == 1

@@ -50,7 +50,7 @@ async def test_an_endpoint_that_is_wrong_once_about_the_time_does_not_keep_an_op
     chain: Any = Heads(now + CENTURY_S, now * 1_000, now)
     with capture_logs() as logs:
         await check_journal_freshness(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 60)
-    assert journal.alive == int(now)
+    assert journal.last_heartbeat == int(now)
     assert journal.watermark == int(now) + 1
     assert "ahead of this machine's clock" in logs[0]["detail"]
 
@@ -129,15 +129,15 @@ def test_a_new_journal_vouches_from_when_its_agent_can_be_asked_and_not_from_whe
 
 
 def test_an_agent_that_takes_its_time_to_finish_was_not_away_when_it_is_started_again() -> None:
-    journal = MemoryJournal(alive=ChainTime(samples.STARTED_AT))
+    journal = MemoryJournal(last_heartbeat=ChainTime(samples.STARTED_AT))
 
     def finish(node: AgentNode) -> None:
         node.group.create_task(asyncio.sleep(200))
         node.stopping.set()
 
     ended = run_simulated(lambda: live(MemoryHub(), journal, finish), seed=0)
-    assert journal.alive is not None
-    assert ended - journal.alive <= HEARTBEAT_INTERVAL_S + 1
+    assert journal.last_heartbeat is not None
+    assert ended - journal.last_heartbeat <= HEARTBEAT_INTERVAL_S + 1
 
 
 async def test_twenty_questions_to_a_slow_key_hold_up_no_other() -> None:
@@ -167,8 +167,8 @@ def test_notes_between_reads_of_the_chain_keep_up_with_its_time_and_never_pass_i
     async def main() -> None:
         clock = asyncio.get_running_loop().time
         async for _ in run_heartbeat(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 120):
-            assert journal.alive is not None
-            assert 0 <= 1_000 + clock() - journal.alive <= 13
+            assert journal.last_heartbeat is not None
+            assert 0 <= 1_000 + clock() - journal.last_heartbeat <= 13
             if clock() > 1_190:
                 return
 

@@ -110,7 +110,7 @@ def test_time_that_goes_back_lowers_nothing(journal: SlotJournal) -> None:
     vouch(journal, NOW - 500)
     Signer(journal, samples.operator_keys(0)).record_heartbeat(ChainTime(0))
     assert journal.watermark == NOW + 1
-    assert journal.alive == NOW
+    assert journal.last_heartbeat == NOW
 
 
 def test_the_file_remembers_its_watermark_and_reads_what_an_older_release_wrote(tmp_path: Path) -> None:
@@ -118,10 +118,10 @@ def test_the_file_remembers_its_watermark_and_reads_what_an_older_release_wrote(
         vouch(opened, NOW)
         attest(opened, NOW + 1)
     with Journal.open(tmp_path / "journal") as opened:
-        assert (opened.watermark, opened.alive) == (NOW + 1, NOW)
+        assert (opened.watermark, opened.last_heartbeat) == (NOW + 1, NOW)
         opened._connection.executescript("DROP TABLE times; PRAGMA user_version = 1;")
     with Journal.open(tmp_path / "journal") as opened:
-        assert (opened.watermark, opened.alive) == (0, None)
+        assert (opened.watermark, opened.last_heartbeat) == (0, None)
         assert opened.attestation(samples.SLOT) is not None
 
 
@@ -148,5 +148,5 @@ def test_whoever_dies_again_and_again_before_it_has_written_anything_loses_nothi
         vouch(journal, NOW)
     for life in range(3):
         with Journal.open(tmp_path / str(life) / "journal") as journal:
-            assert journal.alive == NOW
+            assert journal.last_heartbeat == NOW
             shutil.copytree(tmp_path / str(life), tmp_path / str(life + 1))

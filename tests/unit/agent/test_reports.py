@@ -126,7 +126,7 @@ class Scene:
     def log_rejection(self, _: object, objection: Rejection) -> None:
         self.reported.append(objection)
 
-    async def can_receive(self, *requests: ReportRequest, me: Identity = report_samples.ME) -> None:
+    async def hears(self, *requests: ReportRequest, me: Identity = report_samples.ME) -> None:
         """Until all is answered."""
         self.reader = ReportReader(self, me.confirmations)
         signer = ReportSigner(me, self)
@@ -138,7 +138,7 @@ class Scene:
 async def test_the_contracts_word_is_signed_as_it_stands() -> None:
     """Without an expiry, for a `RemoteDeliveries` of an earlier release."""
     scene = Scene()
-    await scene.can_receive(REQUEST)
+    await scene.hears(REQUEST)
     assert scene.asked == [(report_samples.REPORTS, QUESTION)]
     (unsigned,) = scene.signed
     assert unsigned.result == scene.says
@@ -159,7 +159,7 @@ async def test_the_contracts_word_is_signed_as_it_stands() -> None:
 )
 async def test_only_a_permitted_expiry_is_signed(now: int, expiry: int, is_signed: bool) -> None:
     scene = Scene(now=now)
-    await scene.can_receive(replace(REQUEST, slot=report_samples.slot(expiry)))
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(expiry)))
     expected = [report_samples.answer() + expiry.to_bytes(32, "big")] if is_signed else []
     assert [unsigned.result for unsigned in scene.signed] == expected
 
@@ -178,7 +178,7 @@ def test_operators_that_lag_15_minutes_sign_the_requested_expiry() -> None:
 
 async def test_a_withdrawn_starter_stops_signatures_at_once() -> None:
     scene = Scene(report_samples.answer(confirmations=UNTIL_FINALIZED, is_own_start=False), final=COMPLETED)
-    await scene.can_receive(replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=UNTIL_FINALIZED)))
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=UNTIL_FINALIZED)))
     assert not scene.signed
     assert "starter changed" in scene.reported[0].detail
 
@@ -201,7 +201,7 @@ async def test_a_report_waits_until_its_result_is_final(
 ) -> None:
     """The scene's endpoint has no old state, and limits log queries to 10,000 blocks."""
     scene = Scene(report_samples.answer(confirmations=by_creator), final=final)
-    await scene.can_receive(
+    await scene.hears(
         replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=by_creator)),
         me=replace(report_samples.ME, confirmations=by_operator),
     )
@@ -214,7 +214,7 @@ async def test_a_report_waits_until_its_result_is_final(
 @pytest.mark.parametrize("fork", [{"logged": b"other"}, {"says_later": report_samples.answer(b"other")}])
 async def test_a_report_from_a_losing_fork_is_not_signed(fork: dict[str, Any]) -> None:
     scene = Scene(**fork)
-    await scene.can_receive(REQUEST, me=replace(report_samples.ME, confirmations=5))
+    await scene.hears(REQUEST, me=replace(report_samples.ME, confirmations=5))
     assert not scene.signed
     assert [objection.reason for objection in scene.reported] == [Reason.RESULT_NOT_FINAL]
 
@@ -226,7 +226,7 @@ async def test_a_report_is_signed_after_an_outage() -> None:
         "the watermark is now above the phase's start"
     )
     scene = Scene()
-    await scene.can_receive(replace(REQUEST, slot=report_samples.slot(EXPIRY)))
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY)))
     (unsigned,) = scene.signed
     assert signer.attest(unsigned).result == unsigned.result
     assert unsigned.began <= LATEST_TIME, "remote signers accept it"
@@ -235,14 +235,14 @@ async def test_a_report_is_signed_after_an_outage() -> None:
 async def test_what_was_signed_before_is_said_again() -> None:
     earlier = samples.attestation(0, b"report", REQUEST.slot.in_round(samples.SLOT.round))
     scene = Scene(before=SignedBefore(None, (earlier,)))
-    await scene.can_receive(REQUEST)
+    await scene.hears(REQUEST)
     assert scene.published == [earlier]
     assert not scene.asked
 
 
 async def test_who_is_not_asked_or_is_at_it_does_nothing() -> None:
     scene = Scene()
-    await scene.can_receive(replace(REQUEST, wanted=(samples.OPERATORS[1],)), REQUEST, REQUEST)
+    await scene.hears(replace(REQUEST, wanted=(samples.OPERATORS[1],)), REQUEST, REQUEST)
     assert len(scene.signed) == 1
 
 
@@ -259,7 +259,7 @@ async def test_without_the_contracts_word_the_aggregator_is_told_why(
     says: bytes | ChainError, reason: Reason
 ) -> None:
     scene = Scene(says)
-    await scene.can_receive(REQUEST)
+    await scene.hears(REQUEST)
     assert not scene.signed
     assert [one.reason_code for one in scene.published if isinstance(one, Refusal)] == [reason.code]
 
@@ -273,7 +273,7 @@ async def test_without_the_contracts_word_the_aggregator_is_told_why(
 )
 async def test_another_contracts_word_is_not_even_looked_at(changes: dict[str, Any]) -> None:
     scene = Scene()
-    await scene.can_receive(replace(REQUEST, **changes))
+    await scene.hears(replace(REQUEST, **changes))
     assert scene.reported
     assert (scene.asked, scene.published) == ([], [])
 
@@ -290,7 +290,7 @@ async def test_another_contracts_word_is_not_even_looked_at(changes: dict[str, A
 async def test_a_report_is_signed_in_no_slot_but_its_own(changes: dict[str, Any]) -> None:
     """Else whoever asks could have it signed in two, or spoil another's."""
     scene = Scene()
-    await scene.can_receive(replace(REQUEST, **changes))
+    await scene.hears(replace(REQUEST, **changes))
     assert not scene.signed
     (refusal,) = scene.published
     assert isinstance(refusal, Refusal)
@@ -299,20 +299,20 @@ async def test_a_report_is_signed_in_no_slot_but_its_own(changes: dict[str, Any]
 
 async def test_an_operator_whose_settings_name_no_contract_signs_nothing() -> None:
     scene = Scene()
-    await scene.can_receive(REQUEST, me=replace(report_samples.ME, reports=None))
+    await scene.hears(REQUEST, me=replace(report_samples.ME, reports=None))
     assert [one.reason for one in scene.reported] == [Reason.WRONG_CONTRACT]
 
 
 async def test_who_is_not_in_the_table_signs_nothing() -> None:
     scene = Scene()
-    await scene.can_receive(REQUEST, me=replace(report_samples.ME, operator=Address(b"\x77" * 20)))
+    await scene.hears(REQUEST, me=replace(report_samples.ME, operator=Address(b"\x77" * 20)))
     assert [one.reason for one in scene.reported] == [Reason.NOT_A_MEMBER]
 
 
 async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -> None:
     detail = "It could not reach https://user:hunter2@node.example/v2?key=hunter2 for the block."
     scene = Scene(ChainError(Reason.ENDPOINT_REFUSED, detail))
-    await scene.can_receive(REQUEST)
+    await scene.hears(REQUEST)
     (refusal,) = scene.published
     assert refusal.detail == "It could not reach https://…@node.example/v2?… for the block."
     assert [one.detail for one in scene.reported] == [detail]
@@ -320,12 +320,12 @@ async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -
 
 async def test_no_report_is_signed_for_an_execution_whose_cause_is_rejected() -> None:
     scene = Scene(cause=Rejection(Reason.EVENT_UNSEEN))
-    await scene.can_receive(REQUEST)
+    await scene.hears(REQUEST)
     assert not scene.signed
     assert [objection.reason for objection in scene.reported] == [Reason.EVENT_UNSEEN]
 
 
 async def test_a_forged_request_does_not_hide_the_real_one_for_its_slot() -> None:
     scene = Scene()
-    await scene.can_receive(replace(REQUEST, result=b"forged"), REQUEST)
+    await scene.hears(replace(REQUEST, result=b"forged"), REQUEST)
     assert QUESTION in [asked[1] for asked in scene.asked]

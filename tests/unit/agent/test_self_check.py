@@ -89,14 +89,14 @@ class Logged:
     chain_id, state_machine = samples.CHAIN_ID, samples.MACHINE
 
     def __init__(self) -> None:
-        self.number, self.scan_events = 100, list[Any]()
+        self.number, self.happened = 100, list[Any]()
 
     async def head(self) -> Any:
         self.number += 1
         return type("Head", (), {"number": self.number})
 
     async def logs_matching(self, emitter: Address, _topics: Any, first: int, _last: int) -> tuple[Any, ...]:
-        happened, self.scan_events = self.scan_events, []
+        happened, self.happened = self.happened, []
         nowhere = BlockNumber(first), bytes(32), 0, TxHash(bytes(32))
         return tuple(raw_log(emitter, LoggedEvent(*nowhere, event)) for event in happened)
 
@@ -115,16 +115,16 @@ async def test_phases_that_others_complete_and_that_never_came_are_missed() -> N
     missed = MissedPhases(chain)
     await missed.poll([samples.SET])
     for number in range(1, 4):
-        chain.scan_events += phase(number)
+        chain.happened += phase(number)
         missed.record_message(samples.OBSERVATION_SLOT._replace(execution_id=execution(number)))
     for number in range(4, 7):
-        chain.scan_events += phase(number, OTHER_SET)
-        chain.scan_events += phase(number + 10)[:1]
+        chain.happened += phase(number, OTHER_SET)
+        chain.happened += phase(number + 10)[:1]
     for _ in range(2):
         await missed.poll([samples.SET])
     assert await why_not(missed) is None, "heard of, of another set, or completed by nobody"
     for number in range(20, 23):
-        chain.scan_events += phase(number)
+        chain.happened += phase(number)
     await missed.poll([samples.SET])
     assert await why_not(missed) is None, "a request may be on its way"
     await missed.poll([samples.SET])

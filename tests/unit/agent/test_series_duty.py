@@ -59,19 +59,19 @@ def duty(tick: int = 0, after_s: int = OVER_S, **changes: Any) -> Operator:
 
 def asked(tick: int, after_s: int) -> Operator:
     operator = duty(tick, after_s)
-    operator.can_receive(samples.request(slot=operator.duty.slot))
+    operator.hears(samples.request(slot=operator.duty.slot))
     return operator
 
 
 def proposed(
     operator: Operator, certified: list[CertifiedTick], ticks: int = 12, round: int = 0
 ) -> Answering:
-    return operator.can_receive(samples.series_proposal(whose(round), certified, ticks, round))
+    return operator.hears(samples.series_proposal(whose(round), certified, ticks, round))
 
 
 def shown(operator: Operator, one: CertifiedTick) -> None:
     """Let it see a tick's certificate."""
-    operator.can_receive(replace(samples.tick_certificate(one.tick, 0), certified=one))
+    operator.hears(replace(samples.tick_certificate(one.tick, 0), certified=one))
 
 
 def whole(missing: tuple[int, ...] = ()) -> list[CertifiedTick]:
@@ -121,14 +121,14 @@ def test_a_tick_that_is_due_between_two_blocks_waits_for_none(clock_s: float, wo
     """It is worked until a block says that it is over: by then operators of earlier releases have signed it, too."""
     operator = duty(3)
     operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=samples.STARTED_AT + clock_s)
-    operator.can_receive(samples.request(slot=operator.duty.slot))
+    operator.hears(samples.request(slot=operator.duty.slot))
     assert bool(operator.did("work")) is worked
 
 
 def test_a_tick_that_is_requested_early_is_observed_at_its_timestamp() -> None:
     operator, due = duty(3), samples.STARTED_AT + 2 * samples.INTERVAL_S
     operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=due - 0.25)
-    operator.can_receive(samples.request(slot=operator.duty.slot))
+    operator.hears(samples.request(slot=operator.duty.slot))
     assert (operator.did("work"), operator.published, operator.waits_s) == ([], [], [0.25])
 
 
@@ -156,7 +156,7 @@ def test_nobody_is_told_of_a_tick_that_nobody_asked_for_and_that_is_not_due(afte
 def test_after_a_doubtful_restart_a_tick_counts_as_begun_when_a_clock_ahead_may_have_opened_it() -> None:
     for tick, began_s in ((1, 0), (2, 0), (3, 2 * samples.INTERVAL_S - LEAD_S - TOLERANCE_S)):
         operator = duty(tick, (tick - 1) * samples.INTERVAL_S)
-        operator.can_receive(tick_proposal(tick, {0: 1, 1: 2, 2: 3}))
+        operator.hears(tick_proposal(tick, {0: 1, 1: 2, 2: 3}))
         ((_, unsigned),) = operator.did("attest")
         assert unsigned.began == samples.STARTED_AT + began_s
 
@@ -165,7 +165,7 @@ def test_other_phases_have_no_ticks() -> None:
     operator = duty(1)
     view = samples.view(PhaseType.COORDINATION)
     operator.outcomes["look"] = ChainSnapshot(view, samples.TABLE, samples.phase(PhaseType.COORDINATION))
-    operator.can_receive(samples.request(slot=operator.duty.slot))
+    operator.hears(samples.request(slot=operator.duty.slot))
     assert operator.reason is Reason.WRONG_TICK
 
 
@@ -177,14 +177,14 @@ def test_the_series_needs_no_handler() -> None:
 
 def test_a_proposal_for_the_series_slot_is_no_proposal_of_observations() -> None:
     operator = duty(after_s=1)
-    operator.can_receive(samples.proposal(whose(0), {0: 1, 1: 2, 2: 3}))
+    operator.hears(samples.proposal(whose(0), {0: 1, 1: 2, 2: 3}))
     assert operator.reason is Reason.WRONG_ROUND
 
 
 def test_what_was_proposed_for_another_slot_is_worthless_for_a_tick() -> None:
     operator = duty(2, samples.INTERVAL_S + 1)
     proposal = samples.proposal(whose(0), {0: 1, 1: 2, 2: 3})
-    operator.can_receive(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
+    operator.hears(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 
@@ -236,7 +236,7 @@ def test_a_tick_that_is_seen_certified_while_a_series_is_verified_cannot_be_left
     series = proposed(operator, [samples.certified_tick(1, 1)])
     operator.outcomes["verify"] = True
     shown(operator, samples.certified_tick(4, 4))
-    series.exit_code_fds(True)
+    series.ends(True)
     assert operator.reason is Reason.TICK_LEFT_OUT
     assert not operator.did("attest")
 
@@ -347,7 +347,7 @@ def test_a_tick_too_large_for_the_series_is_not_believed_and_no_series_with_it_i
 def test_a_series_from_another_aggregator_than_the_round_s_is_refused() -> None:
     operator = duty()
     other = next(one for one in samples.AGGREGATORS if one != whose(0))
-    operator.can_receive(samples.series_proposal(other, whole(), 12))
+    operator.hears(samples.series_proposal(other, whole(), 12))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 

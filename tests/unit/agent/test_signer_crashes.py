@@ -80,7 +80,7 @@ class Operating(RuleBasedStateMachine):
         self.now = ChainTime(samples.STARTED_AT)
         self.began: dict[int, ChainTime] = {}
         self.released: dict[tuple[int, int], tuple[bytes, bytes]] = {}
-        self.backups: list[tuple[ChainTime, Path]] = []
+        self.copies: list[tuple[ChainTime, Path]] = []
         self.machine = Machine(self._fresh(), names=self.names)
         self._pwrite, self._fdatasync = os.pwrite, os.fdatasync
         self._journals_os = patch.object(agent.journal.sqlite, "os", self)
@@ -114,7 +114,7 @@ class Operating(RuleBasedStateMachine):
         except SignerError as error:
             assert error.reason in (Reason.WOULD_EQUIVOCATE, Reason.BELOW_WATERMARK)
             made = None
-        if self._on_crash() or made is None:
+        if self._died() or made is None:
             return
         assert before is None or before == (result, made.signature)
         self.released[index, round] = (result, made.signature)
@@ -133,7 +133,7 @@ class Operating(RuleBasedStateMachine):
                     made[index] = self.signer.attest(
                         samples.unsigned(result, slot=slot, began=began)
                     ).signature
-        if self._on_crash():
+        if self._died():
             return
         for index, signature in made.items():
             assert self.released.setdefault((index, 0), (result, signature)) == (result, signature)
@@ -148,27 +148,27 @@ class Operating(RuleBasedStateMachine):
         self.now = ChainTime(self.now + 10)
         self.machine.dies_at, self.machine.step = dies_at, 0
         self.signer.record_heartbeat(self.now)
-        self._on_crash()
+        self._died()
 
     @rule()
     def restart(self) -> None:
-        self._fail_waiting_calls()
+        self._stop()
         self._start()
 
     @rule()
     def take_a_copy(self) -> None:
-        self._fail_waiting_calls()
+        self._stop()
         copy = self._fresh(exist=False)
         shutil.copytree(self.machine.folder, copy)
-        self.backups.append((self.now, copy))
+        self.copies.append((self.now, copy))
         self._start()
 
     @rule(number=st.integers(0, 9))
     def put_an_old_copy_back(self, number: int) -> None:
         """Both files of it, which no file can tell; younger ones than the trusted time are the documented gap."""
-        if self.backups:
-            taken, copy = self.backups[number % len(self.backups)]
-            self._fail_waiting_calls()
+        if self.copies:
+            taken, copy = self.copies[number % len(self.copies)]
+            self._stop()
             self.now = ChainTime(max(self.now, taken + TRUSTED_S + 1))
             self.machine = Machine(self._fresh(exist=False), names=self.names)
             shutil.copytree(copy, self.machine.folder)
@@ -176,7 +176,7 @@ class Operating(RuleBasedStateMachine):
 
     @rule()
     def lose_the_disk(self) -> None:
-        self._fail_waiting_calls()
+        self._stop()
         self.now = ChainTime(self.now + 1)
         self.machine = Machine(self._fresh(), names=self.names)
         self._start()
@@ -186,11 +186,11 @@ class Operating(RuleBasedStateMachine):
         """By the interchange file, into an empty journal or one that this operator used before."""
         page = journal_contents(self.signer.operator, self.journal, *self.journal.iter_contents())
         data = b"".join(encode_journal(page))
-        self._fail_waiting_calls()
+        self._stop()
         target = Machine(self._fresh(), names=self.names)
-        if self.backups and into % 2:
+        if self.copies and into % 2:
             target = Machine(self._fresh(exist=False), names=self.names)
-            shutil.copytree(self.backups[into % len(self.backups)][1], target.folder)
+            shutil.copytree(self.copies[into % len(self.copies)][1], target.folder)
         self.machine = target
         with Journal.open(target.folder / "journal") as journal:
             merge(decode_journal(data), journal)
@@ -209,7 +209,7 @@ class Operating(RuleBasedStateMachine):
                 assert self.began[index] < self.journal.watermark, "else another digest would be signed"
 
     def teardown(self) -> None:
-        self._fail_waiting_calls()
+        self._stop()
         self._journals_os.stop()
         self.root.cleanup()
 
@@ -231,16 +231,16 @@ class Operating(RuleBasedStateMachine):
         self.signer = Signer(self.journal, OperatorKeys(account, {samples.SET: key}))
         self.signer.check_freshness(self.now, TRUSTED_S)
 
-    def _fail_waiting_calls(self) -> None:
+    def _stop(self) -> None:
         self.machine.dies_at = None
         self.context.__exit__(None, None, None)
 
-    def _on_crash(self) -> bool:
+    def _died(self) -> bool:
         """Then life goes on with what was on the disk at that step."""
         left = self.machine.left
         if left is None:
             return False
-        self._fail_waiting_calls()
+        self._stop()
         self.machine = Machine(left, names=self.names)
         self._start()
         return True

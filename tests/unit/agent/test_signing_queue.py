@@ -100,10 +100,10 @@ async def test_nothing_is_released_of_a_commit_that_fails(journal: Journal) -> N
 class HangingKey(CountingKey):
     """One that answers when it is let go."""
 
-    close_all: threading.Event = field(default_factory=threading.Event)
+    let_go: threading.Event = field(default_factory=threading.Event)
 
     def sign(self, digest: bytes) -> G1Point:
-        self.close_all.wait(10.0)
+        self.let_go.wait(10.0)
         return CountingKey.sign(self, digest)
 
 
@@ -114,5 +114,5 @@ async def test_a_key_in_another_process_holds_up_only_its_own_question(journal: 
     signing = asyncio.create_task(attest(queue, signer, 0))
     assert await queue.submit(signer, signer.recall, samples.OBSERVATION_SLOT) == (None, ())
     assert not signing.done()
-    key.close_all.set()
+    key.let_go.set()
     assert (await signing).slot.phase_index == 0

@@ -39,10 +39,10 @@ def duty(me: Identity = task_samples.ME, **changes: Any) -> Operator:
 
 def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
     operator = duty()
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.names == ["recall", "look", "work", "attest"]
     assert operator.steps[-1] == ("attest", TO_SIGN)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.published == [TO_SIGN.signed(task_samples.ME.operator, b"signature")] * 2
     assert len(operator.did("attest")) == 1, "again, and not signed anew"
 
@@ -60,14 +60,14 @@ def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
 )
 def test_what_the_mailbox_says_otherwise_is_not_worked(changes: dict[str, Any], reason: Reason) -> None:
     operator = duty(**changes)
-    operator.can_receive(REQUEST)
+    operator.hears(REQUEST)
     assert operator.reason is reason
     assert not operator.did("work")
 
 
 def test_an_altered_payload_is_not_worked() -> None:
     operator = duty()
-    operator.can_receive(task_samples.request(payload=b"altered"))
+    operator.hears(task_samples.request(payload=b"altered"))
     assert operator.reason is Reason.INPUTS_MISMATCH
 
 
@@ -85,7 +85,7 @@ def test_a_task_of_another_mailbox_or_without_one_is_not_looked_at(
 ) -> None:
     slot = task_samples.OBSERVATION_SLOT._replace(**changes)
     operator = Operator(me=me, slot=slot)
-    operator.can_receive(task_samples.request(slot=slot))
+    operator.hears(task_samples.request(slot=slot))
     assert operator.reason is Reason.WRONG_CONTRACT
     assert operator.steps == []
 
@@ -93,7 +93,7 @@ def test_a_task_of_another_mailbox_or_without_one_is_not_looked_at(
 def test_nobody_proposes_for_a_task() -> None:
     operator = duty()
     proposal = samples.proposal(samples.AGGREGATORS[0], {0: 1, 1: 1, 2: 1}, slot=task_samples.SLOT)
-    operator.can_receive(replace(proposal, inputs_hash=task_samples.STARTED.inputs_hash))
+    operator.hears(replace(proposal, inputs_hash=task_samples.STARTED.inputs_hash))
     assert operator.reason is Reason.WRONG_ROUND
 
 

@@ -49,7 +49,7 @@ class Rationed:
     """A chain behind an endpoint that answers so many requests in a second."""
 
     chain_id, state_machine = samples.CHAIN_ID, samples.MACHINE
-    max_blocks = 25
+    most = 25
 
     def __init__(self) -> None:
         self.asked: Counter[int] = Counter()
@@ -58,7 +58,7 @@ class Rationed:
         await asyncio.sleep(0.05)
         second = int(asyncio.get_running_loop().time())
         self.asked[second] += 1
-        if self.asked[second] > self.max_blocks:
+        if self.asked[second] > self.most:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 429")
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow:
@@ -112,6 +112,6 @@ def test_many_that_open_at_once_do_not_keep_each_other_from_an_endpoint_that_ans
             *(retry_forever(lambda: source.read_context(work)) for _ in range(count))
         )
         assert all(len(one.aggregators) == 2 for one in openings)
-        assert asyncio.get_running_loop().time() < 4 * count / Rationed.max_blocks
+        assert asyncio.get_running_loop().time() < 4 * count / Rationed.most
 
     run_simulated(main, 0)

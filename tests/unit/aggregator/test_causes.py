@@ -70,14 +70,14 @@ class Scene:
     asked: list[str] = field(default_factory=list)
 
     async def execution(self, which: ExecutionId) -> ExecutionView:
-        await self._read_schedule("execution")
+        await self._ask("execution")
         return ExecutionView(
             ChainTime(0), which, WORKFLOW, self.initiator, ExecutionStatus.RUNNING, ChainTime(0), None,
             self.payload, 1, frozenset(),
         )  # fmt: skip
 
     async def workflow(self, _: WorkflowId) -> RegisteredWorkflow:
-        await self._read_schedule("workflow")
+        await self._ask("workflow")
         return RegisteredWorkflow(WORKFLOW, CREATOR, 1, b"", CREATOR, (), ECHO.compile())
 
     async def aggregators(self) -> tuple[Address, ...]:
@@ -100,7 +100,7 @@ class Scene:
         assert creator == CREATOR
         return self.pays_deliveries
 
-    async def _read_schedule(self, what: str) -> None:
+    async def _ask(self, what: str) -> None:
         self.asked.append(what)
         await asyncio.sleep(self.answers_after_s)
         if self.is_down:

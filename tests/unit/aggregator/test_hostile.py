@@ -349,10 +349,10 @@ class AnyOrder(RuleBasedStateMachine):
         self.wishes: list[Effect] = []
         self.series_proposed: list[SignSeries] = []
         self.decided: Any = None
-        self.on_message(SessionOpened())
-        self.on_message(ChainTimeAdvanced(samples.STARTED_AT))
+        self.hear(SessionOpened())
+        self.hear(ChainTimeAdvanced(samples.STARTED_AT))
 
-    def on_message(self, event: Event) -> None:
+    def hear(self, event: Event) -> None:
         effects = self.session.receive(event, self.now)
         for effect in effects:
             assert not isinstance(effect, Submit) or self.session.decision is not None
@@ -361,7 +361,7 @@ class AnyOrder(RuleBasedStateMachine):
 
     @rule(number=st.integers(0, 4), tick=TICKS, value=st.integers(0, 2))
     def observe(self, number: int, tick: int, value: int) -> None:
-        self.on_message(ObservationReceived(observation(number, tick, value)))
+        self.hear(ObservationReceived(observation(number, tick, value)))
 
     @rule(
         numbers=st.sampled_from([(0, 1, 2), (0, 1, 2, 3, 4), (4,), (2, 3)]),
@@ -372,7 +372,7 @@ class AnyOrder(RuleBasedStateMachine):
     )
     def attest(self, numbers: tuple[int, ...], tick: int, round: int, result: int, comes_true: bool) -> None:
         for number in numbers:
-            self.on_message(attested(number, tick, RESULTS[result], round))
+            self.hear(attested(number, tick, RESULTS[result], round))
         if comes_true:
             self.come_true(-1, True)
 
@@ -384,20 +384,20 @@ class AnyOrder(RuleBasedStateMachine):
         self.pass_time(seconds, 0.2)
 
     @rule(number=st.integers(0, 4), tick=TICKS, code=st.sampled_from([LEFT_OUT, "", "tick_missed"]))
-    def start_reverting(self, number: int, tick: int, code: str) -> None:
+    def refuse(self, number: int, tick: int, code: str) -> None:
         slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick))
-        self.on_message(RefusalReceived(samples.refusal(number, code, slot=slot)))
+        self.hear(RefusalReceived(samples.refusal(number, code, slot=slot)))
 
     @rule(seconds=st.sampled_from([-50, 1, 12, 50, 50, 150]), loop_s=st.sampled_from([0.0, 0.2, 3.0, 20.0]))
     def pass_time(self, seconds: int, loop_s: float) -> None:
         self.now += loop_s
         self.time += seconds
-        self.on_message(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + self.time)))
+        self.hear(ChainTimeAdvanced(ChainTime(samples.STARTED_AT + self.time)))
 
     @rule(loop_s=st.sampled_from([0.0, 0.2, 3.0, 20.0]))
     def wake(self, loop_s: float) -> None:
         self.now += loop_s
-        self.on_message(TimerFired())
+        self.hear(TimerFired())
 
     @rule(place=st.integers(0, 10**6), holds=st.booleans())
     def come_true(self, place: int, holds: bool) -> None:
@@ -407,17 +407,17 @@ class AnyOrder(RuleBasedStateMachine):
         match effect:
             case Certify(slot, digest, _, signatures):
                 bad = BadSigners(slot, digest, tuple(signatures)[:1])
-                self.on_message(certified(effect) if holds else bad)
+                self.hear(certified(effect) if holds else bad)
             case SignProposal() | SignSeries():
-                self.on_message(signed(effect))
+                self.hear(signed(effect))
 
     @rule(reason=st.sampled_from([Reason.CHAIN_UNREACHABLE, Reason.TRANSACTION_FAILED]))
     def fail(self, reason: Reason) -> None:
-        self.on_message(SubmissionFailed(reason, ""))
+        self.hear(SubmissionFailed(reason, ""))
 
     @rule()
     def be_mined(self) -> None:
-        self.on_message(SubmissionMined())
+        self.hear(SubmissionMined())
 
     @invariant()
     def it_can_be_shown(self) -> None:

@@ -28,12 +28,12 @@ class SlowChain:
     asked: list[object] = field(default_factory=list)
 
     async def block(self, number: BlockNumber) -> Any:
-        return await self._count_and_delay(number)
+        return await self._answer(number)
 
     async def workflow(self, workflow_id: WorkflowId) -> Any:
-        return await self._count_and_delay(workflow_id)
+        return await self._answer(workflow_id)
 
-    async def _count_and_delay(self, question: object) -> Any:
+    async def _answer(self, question: object) -> Any:
         self.asked.append(question)
         await asyncio.sleep(LATENCY_S)
         return SimpleNamespace(timestamp=MADE_AT, definition=DEFINED)

@@ -39,11 +39,11 @@ class Verifier:
 
     def __init__(self, *stored: int) -> None:
         self.stored: set[int] = set(stored)
-        self.expected_signers: list[set[int]] = []
+        self.asked: list[set[int]] = []
         self.is_reachable = True
 
-    async def select(self, _set: Any, _timestamp: Any, indices: Collection[int]) -> frozenset[int]:
-        self.expected_signers.append(set(indices))
+    async def among(self, _set: Any, _timestamp: Any, indices: Collection[int]) -> frozenset[int]:
+        self.asked.append(set(indices))
         if not self.is_reachable:
             raise ChainError(Reason.CHAIN_UNREACHABLE)
         return frozenset(indices) & self.stored
@@ -76,7 +76,7 @@ async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = No
     await driver.run()
     certificate: Any = sent[0].certificate
     unproven = {one.operator_index for one in certificate.non_signer_witnesses if not one.operator_info_proof}
-    assert certificate.non_signer_indices == ABSENT
+    assert certificate.absent == ABSENT
     assert verify_any(certificate, samples.TABLE, samples.BACKEND, stored=unproven)
     return unproven
 

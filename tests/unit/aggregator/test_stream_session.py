@@ -123,7 +123,7 @@ def test_nothing_grows_with_the_ticks() -> None:
     for kept in (
         made.collections,
         ticking.certified,
-        ticking.answers,
+        ticking.responses,
         ticking.abandoned,
         made._recovered_ticks,
     ):

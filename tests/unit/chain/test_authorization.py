@@ -52,7 +52,7 @@ class World:
     async def is_trusted(self, creator, account):
         return (creator, account) == (ALICE, TRUSTED)
 
-    async def event_sender(self, event):
+    async def culprit(self, event):
         """Return the unauthorized initiator upstream of one of Alice's workflows."""
         upstream = await Authorization(self, self).unauthorized_cause(ALICE, event)
         return upstream and upstream.initiator
@@ -77,13 +77,13 @@ async def test_every_upstream_initiator_must_act_for_a_creator(hops, culprit):
     world, event = World(), None
     for creator, initiator in hops:
         event = world.result(creator, initiator, event)
-    assert await world.event_sender(event) == culprit
+    assert await world.culprit(event) == culprit
 
 
 async def test_an_upstream_execution_for_an_invented_event_is_not_authorized():
     world = World()
     event = world.result(ALICE, ALICES_SCHEDULE, StartingEvent(MACHINE, b"\x77" * 32, 0, (), b""))
-    assert await world.event_sender(event) == ALICES_SCHEDULE
+    assert await world.culprit(event) == ALICES_SCHEDULE
 
 
 async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():
@@ -91,7 +91,7 @@ async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():
     for _ in range(100):
         event = world.result(ALICE, ALICES_SCHEDULE, event)
     world.executions = dict(list(world.executions.items())[-MAX_UPSTREAM_DEPTH:])
-    assert await world.event_sender(event) is None
+    assert await world.culprit(event) is None
 
 
 async def test_without_the_contracts_only_the_creator_is_authorized():

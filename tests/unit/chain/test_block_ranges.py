@@ -14,11 +14,11 @@ class Endpoint:
     """Has one event in every block, and gives so many at once."""
 
     def __init__(self, most: int, reason: Reason = Reason.ENDPOINT_REFUSED) -> None:
-        self.max_blocks, self.reason, self.asked = most, reason, 0
+        self.most, self.reason, self.asked = most, reason, 0
 
     async def read(self, first: BlockNumber, last: BlockNumber) -> list[int]:
         self.asked += 1
-        if last - first + 1 > self.max_blocks:
+        if last - first + 1 > self.most:
             raise ChainError(self.reason, "too many")
         return list(range(first, last + 1))
 

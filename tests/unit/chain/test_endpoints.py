@@ -37,15 +37,15 @@ class Node:
     finalized: int | None = 36
     """None: the node does not know the tag."""
     fork: str = "a"
-    handle_request: Any = "truth"
-    failure_rate: bool = False
+    answer: Any = "truth"
+    fails: bool = False
     takes_s: float = 0.0
     tip: str = "0x5"
     """Empty: it advises none."""
     price: str = ""
     asked: int = 0
     chain_id: int = CHAIN
-    stored_blocks: set[str] = field(default_factory=set)
+    held: set[str] = field(default_factory=set)
     """Blocks of other forks that it also knows."""
     claims: dict[str, str] = field(default_factory=dict)
     """False fields of its latest block."""
@@ -66,7 +66,7 @@ class Node:
     async def request(self, method: str, *parameters: Any) -> Any:
         self.asked += 1
         await asyncio.sleep(self.takes_s)
-        if self.failure_rate:
+        if self.fails:
             raise ChainError(Reason.CHAIN_UNREACHABLE, self.url)
         match method, parameters:
             case "eth_chainId", _:
@@ -79,14 +79,14 @@ class Node:
                 return (
                     self.header(int(number, 16)) | self.old_claims if int(number, 16) <= self.head else None
                 )
-            case "eth_simulateV1", _ if self.handle_request == "unsupported":
+            case "eth_simulateV1", _ if self.answer == "unsupported":
                 raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
             case "eth_simulateV1", ({"blockStateCalls": [block]}, parent):
                 # Clients differ in their default timestamp, in gas, and in where they put revert data.
                 time = block.get("blockOverrides", {}).get("time", self.url)
                 worked = {
                     "status": "0x1",
-                    "returnData": f"{self.handle_request} at {time} after {parent['blockHash']}",
+                    "returnData": f"{self.answer} at {time} after {parent['blockHash']}",
                 }
                 return [
                     {"calls": [worked | {"gasUsed": self.url}, {"status": "0x0", "returnData": self.url}]}
@@ -95,26 +95,26 @@ class Node:
                 return self.logs
             case "eth_getTransactionReceipt", _:
                 return self.receipt
-            case "eth_call", _ if self.handle_request == "out of gas":
+            case "eth_call", _ if self.answer == "out of gas":
                 raise RpcRefusedError({"code": -32000, "message": "out of gas"})
             case "eth_call", (_, {"blockHash": block}):
                 fork, number = block[0], int(block[1:])
-                if block not in self.stored_blocks and (fork != self.fork or number > self.head):
+                if block not in self.held and (fork != self.fork or number > self.head):
                     raise RpcRefusedError({"code": -32000, "message": "header not found"})
-                if self.handle_request == "revert":
+                if self.answer == "revert":
                     raise RpcRefusedError({"code": 3, "message": "execution reverted", "data": "0x1234"})
-                return f"{self.handle_request} at {block}"
+                return f"{self.answer} at {block}"
             case (("eth_call" | "eth_getBalance" | "eth_getCode" | "eth_getStorageAt"), _):
-                return self.handle_request
+                return self.answer
             case "eth_maxPriorityFeePerGas", _ if not self.tip:
                 raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
             case "eth_gasPrice", _ if self.price:
                 return self.price
             case "eth_maxPriorityFeePerGas", _:
                 return self.tip
-            case "eth_estimateGas", _ if self.handle_request == "revert":
+            case "eth_estimateGas", _ if self.answer == "revert":
                 raise RpcRefusedError({"code": 3, "message": "execution reverted", "data": "0x1234"})
-            case "eth_sendRawTransaction", _ if self.handle_request == "busy":
+            case "eth_sendRawTransaction", _ if self.answer == "busy":
                 raise RpcRefusedError({"code": -32005, "message": "limit exceeded"})
             case _:
                 return self.url
@@ -155,7 +155,7 @@ async def simulation(endpoints: EndpointPool) -> str:
 
 def test_a_simulation_is_voted_on_at_one_block_and_one_timestamp() -> None:
     three = nodes(3)
-    three[0].handle_request = "lie"
+    three[0].answer = "lie"
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert await simulation(endpoints) == f"truth at {hex(1_201)} after a100"
@@ -166,7 +166,7 @@ def test_a_simulation_is_voted_on_at_one_block_and_one_timestamp() -> None:
 
 def test_a_simulation_that_too_few_endpoints_offer_is_refused() -> None:
     three = nodes(3)
-    three[1].handle_request = three[2].handle_request = "unsupported"
+    three[1].answer = three[2].answer = "unsupported"
 
     async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError):
@@ -253,7 +253,7 @@ def test_the_first_endpoint_chooses_no_field_of_a_log(answer: Any) -> None:
 def test_every_state_read_is_voted_on_however_its_block_is_named(read: tuple[Any, ...], block: Any) -> None:
     """EigenLayer's stake tables are read by block number, and their root does not cover operators' addresses."""
     three = nodes(3)
-    three[0].handle_request = "lie"
+    three[0].answer = "lie"
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert (await endpoints.request(*read, block)).startswith("truth")
@@ -263,7 +263,7 @@ def test_every_state_read_is_voted_on_however_its_block_is_named(read: tuple[Any
 
 def test_one_endpoint_cannot_claim_that_a_call_ran_out_of_gas() -> None:
     two = nodes(2)
-    two[0].handle_request = "out of gas"
+    two[0].answer = "out of gas"
 
     async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as split:
@@ -431,7 +431,7 @@ def test_who_takes_far_longer_than_a_quorum_is_not_waited_for_again_and_again() 
 @pytest.mark.parametrize("false", [hex(10**12), "0x0", "much"])
 def test_no_endpoint_alone_says_what_is_paid_for_a_transaction(false: str, fails: bool) -> None:
     three = nodes(3)
-    three[0].tip, three[1].tip, three[2].failure_rate = false, "0x6", fails
+    three[0].tip, three[1].tip, three[2].fails = false, "0x6", fails
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert int(await endpoints.request("eth_maxPriorityFeePerGas"), 16) <= 6
@@ -454,12 +454,12 @@ def test_where_no_endpoint_advises_a_priority_fee_that_is_said_and_no_one_alone_
 
 def test_a_transaction_that_one_endpoint_takes_is_sent_whatever_the_others_say() -> None:
     three = nodes(3)
-    three[0].failure_rate, three[1].takes_s = True, 60.0
+    three[0].fails, three[1].takes_s = True, 60.0
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_sendRawTransaction", "0x") == three[2].url
         assert asyncio.get_running_loop().time() == STRAGGLER_GRACE_S
-        three[2].failure_rate = True
+        three[2].fails = True
         with pytest.raises(ChainError):
             await endpoints.request("eth_sendRawTransaction", "0x")
 
@@ -468,7 +468,7 @@ def test_a_transaction_that_one_endpoint_takes_is_sent_whatever_the_others_say()
 
 def test_a_transaction_that_one_may_have_taken_is_not_refused_whatever_the_others_say() -> None:
     three = nodes(3)
-    three[0].failure_rate, three[1].handle_request, three[2].handle_request = True, "busy", "busy"
+    three[0].fails, three[1].answer, three[2].answer = True, "busy", "busy"
 
     async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as failed:
@@ -493,7 +493,7 @@ def test_a_block_that_only_one_has_is_passed_over_for_an_older_one() -> None:
 
 def test_two_answers_that_both_have_a_quorum_are_none() -> None:
     four = nodes(4)
-    four[1].handle_request = four[3].handle_request = "lie"
+    four[1].answer = four[3].answer = "lie"
 
     async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(ChainError) as split:
@@ -505,11 +505,11 @@ def test_two_answers_that_both_have_a_quorum_are_none() -> None:
 
 def test_the_one_in_use_stays_in_use_when_an_earlier_one_is_well_again() -> None:
     two = nodes(2)
-    two[0].failure_rate = True
+    two[0].fails = True
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_gasPrice") == two[1].url
-        two[0].failure_rate = False
+        two[0].fails = False
         await asyncio.sleep(2 * MAX_BACKOFF_S)
         assert await endpoints.request("eth_gasPrice") == two[1].url
 
@@ -528,7 +528,7 @@ def test_a_block_that_the_one_in_use_has_let_go_of_is_had_from_another() -> None
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert await endpoints.request("eth_getBlockByNumber", "0x1", False) == old.header(1)
-        old.failure_rate = True
+        old.fails = True
         assert await endpoints.request("eth_getBlockByNumber", "0x1", False) is None
         assert await endpoints.request("eth_gasPrice") == young.url, "it stays in use"
 
@@ -537,7 +537,7 @@ def test_a_block_that_the_one_in_use_has_let_go_of_is_had_from_another() -> None
 
 def test_when_a_contract_refuses_no_other_endpoint_is_asked() -> None:
     two = nodes(2)
-    two[0].handle_request = "revert"
+    two[0].answer = "revert"
 
     async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError):
@@ -549,7 +549,7 @@ def test_when_a_contract_refuses_no_other_endpoint_is_asked() -> None:
 
 def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
     three = nodes(3)
-    three[0].handle_request = three[2].handle_request = "revert"
+    three[0].answer = three[2].answer = "revert"
 
     async def scenario(endpoints: EndpointPool) -> None:
         with pytest.raises(RpcRefusedError) as refused:
@@ -563,8 +563,7 @@ def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
 @given(st.lists(st.sampled_from(["truth", "lie", "silence", "revert"]), min_size=3, max_size=5))
 def test_what_is_believed_is_what_more_than_half_say(says: list[str]) -> None:
     found = [
-        Node(f"http://node-{index}", handle_request=one, failure_rate=one == "silence")
-        for index, one in enumerate(says)
+        Node(f"http://node-{index}", answer=one, fails=one == "silence") for index, one in enumerate(says)
     ]
     quorum = len(says) // 2 + 1
     told = max(set(says) - {"silence"}, key=says.count, default="silence")
@@ -589,21 +588,21 @@ def test_an_endpoint_that_goes_on_failing_is_asked_ever_more_rarely_and_one_that
     None
 ):
     two = nodes(2)
-    two[0].failure_rate = True
+    two[0].fails = True
 
     async def scenario(endpoints: EndpointPool) -> None:
         for _ in range(600):
             assert await endpoints.request("eth_gasPrice") == two[1].url
             # Whoever is in use is kept; so the other is asked only if this one fails.
-            two[1].failure_rate = True
+            two[1].fails = True
             with pytest.raises(ChainError):
                 await endpoints.request("eth_gasPrice")
-            two[1].failure_rate = False
+            two[1].fails = False
             await asyncio.sleep(MAX_BACKOFF_S + 1.0)
             if two[0].asked > 20:
                 break
         assert endpoints.members[0].unhealthy_until - asyncio.get_running_loop().time() <= MAX_BACKOFF_S
-        two[0].failure_rate, two[1].failure_rate = False, True
+        two[0].fails, two[1].fails = False, True
         await asyncio.sleep(MAX_BACKOFF_S)
         assert await endpoints.request("eth_gasPrice") == two[0].url
         assert endpoints.members[0].failures == 0
@@ -614,14 +613,14 @@ def test_an_endpoint_that_goes_on_failing_is_asked_ever_more_rarely_and_one_that
 def test_many_requests_that_fail_at_one_moment_set_an_endpoint_aside_for_a_moment() -> None:
     """Where the other one is down, nothing would be answered for longer than that."""
     well, down = two = nodes(2)
-    well.takes_s, down.takes_s, down.failure_rate = 0.1, 10.0, True
+    well.takes_s, down.takes_s, down.fails = 0.1, 10.0, True
 
     async def scenario(endpoints: EndpointPool) -> None:
         await endpoints.request("eth_gasPrice")
-        well.failure_rate = True
+        well.fails = True
         many = [asyncio.create_task(endpoints.request("eth_gasPrice")) for _ in range(30)]
         await asyncio.sleep(0.2)
-        well.failure_rate = False
+        well.fails = False
         await asyncio.sleep(2 * INITIAL_BACKOFF_S)
         async with asyncio.timeout(1.0):
             assert await endpoints.request("eth_gasPrice") == well.url

@@ -86,8 +86,8 @@ async def test_what_is_found_is_all_that_happened(happens: Act, most_blocks: int
         found = await events_of_execution(endpoint, execution)
         whole = [event for block in ledger.stored_blocks(0, ledger.head.number) for event in block.events]
         assert list(found) == [one for one in whole if getattr(one.event, "execution_id", None) == execution]
-        assert endpoint.asked["events"] <= most_requests
-        assert endpoint.asked.total() - endpoint.asked["events"] < 40
+        assert endpoint.request_counts["events"] <= most_requests
+        assert endpoint.request_counts.total() - endpoint.request_counts["events"] < 40
 
 
 async def test_an_execution_that_there_is_not_has_no_events() -> None:

@@ -173,7 +173,7 @@ class Story:
     ledger: Ledger
     workflow: WorkflowId
     changes: list[tuple[str, int]]
-    execute: int = 0
+    executed: int = 0
     seen: set[str] = field(default_factory=set)
     """Which kinds of changes came to pass."""
 
@@ -188,8 +188,8 @@ class Story:
         match kind:
             case "execute":
                 for _ in range(amount):
-                    self.execute += 1
-                    self.send(ExecuteWorkflow(self.workflow, self.execute.to_bytes(4, "big")))
+                    self.executed += 1
+                    self.send(ExecuteWorkflow(self.workflow, self.executed.to_bytes(4, "big")))
             case "mine":
                 for _ in range(amount):
                     self.ledger.mine()

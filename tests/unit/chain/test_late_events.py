@@ -22,7 +22,7 @@ HOUR_S = 3_600
 class Endpoint:
     """Gives the events of so many blocks at once, and knows a block's events a block later than the block."""
 
-    max_blocks: int
+    most: int
     fails_until: int = 0
     """Up to this block it answers no question about several blocks."""
 
@@ -44,8 +44,8 @@ class Endpoint:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[str, ...]:
         if self.newest < self.fails_until:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "for the test")
-        if last - first + 1 > self.max_blocks:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"up to {self.max_blocks} blocks")
+        if last - first + 1 > self.most:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"up to {self.most} blocks")
         return ("event",) if first <= WITH_EVENT <= last and self.newest > WITH_EVENT else ()
 
     async def events_of(self, block: Block) -> tuple[str, ...]:

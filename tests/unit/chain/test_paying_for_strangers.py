@@ -58,7 +58,7 @@ def played(
             model,  # type: ignore[arg-type]
             THIRD_PARTY,
             timeout_s=25.0,
-            nonces=NonceTracker(patience_s=PATIENCE_S, settle_s=3.0),
+            nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, settle_s=3.0),
             spending=Spending(max_fee_gwei=100, third_party_budget=Budget(limit)),
         )
         mining = asyncio.create_task(mine())

@@ -125,7 +125,7 @@ def impatient_sender(
         model,  # type: ignore[arg-type]
         THIRD_PARTY,
         timeout_s=timeout_s,
-        nonces=NonceTracker(patience_s=patience_s, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+        nonces=NonceTracker(fee_bump_after_s=patience_s, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         spending=Spending(max_fee_gwei=CAP_GWEI, budget=Budget(budget)),
     )
 
@@ -240,7 +240,7 @@ def test_an_endpoint_that_does_not_show_its_pool_is_not_handed_the_same_at_every
         assert (await sending).succeeded
         assert len(model.offered) <= 6, "after 1, 2, 4, 8 looks"
 
-    played(scenario, ShowsNoPool, patience_s=100 * LOOK_S)
+    played(scenario, ShowsNoPool, fee_bump_after_s=100 * LOOK_S)
 
 
 def test_a_transaction_that_became_pointless_is_cancelled_if_another_waits_behind_it() -> None:
@@ -629,11 +629,11 @@ def test_what_another_aggregator_has_in_the_pool_is_not_sent_again_unless_it_is_
 
 def test_many_that_wait_at_once_look_as_often_as_one() -> None:
     class Counts(AccountModel):
-        rechecks = 0
+        looks = 0
 
         async def mined_nonce(self, address: Address) -> int:
             if len(self.pool) == len(many):
-                Counts.rechecks += 1
+                Counts.looks += 1
                 await asyncio.sleep(0.2)
             return await AccountModel.mined_nonce(self, address)
 
@@ -642,7 +642,7 @@ def test_many_that_wait_at_once_look_as_often_as_one() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         waiting = [asyncio.create_task(sender.send(call)) for call in many]
         await asyncio.sleep(10.0)
-        assert 3 <= Counts.rechecks <= 10 / LOOK_S + 1
+        assert 3 <= Counts.looks <= 10 / LOOK_S + 1
         model.mine()
         assert all(receipt.succeeded for receipt in await asyncio.gather(*waiting))
 
@@ -668,15 +668,15 @@ def test_many_that_wait_for_a_block_leave_an_endpoint_s_rate_limit_to_others() -
         model.mine()
         assert all(receipt.succeeded for receipt in await asyncio.gather(*waiting))
 
-    played(scenario, Counts, patience_s=100 * LOOK_S)
+    played(scenario, Counts, fee_bump_after_s=100 * LOOK_S)
 
 
 def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> None:
     class Counts(AccountModel):
-        rechecks = 0
+        looks = 0
 
         async def mined_nonce(self, address: Address) -> int:
-            Counts.rechecks += 1
+            Counts.looks += 1
             return await AccountModel.mined_nonce(self, address)
 
     many = [CallContract(Address(b"\x07" * 20), bytes([number])) for number in range(40)]
@@ -685,9 +685,9 @@ def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> N
         model.occupy()
         waiting = [asyncio.create_task(sender.send(call)) for call in many]
         await asyncio.sleep(3.0)
-        Counts.rechecks = 0
+        Counts.looks = 0
         await asyncio.sleep(10.0)
-        assert 3 <= Counts.rechecks <= 10 / LOOK_S + 1
+        assert 3 <= Counts.looks <= 10 / LOOK_S + 1
         while not all(one.done() for one in waiting):
             await asyncio.sleep(LOOK_S)
             model.mine()

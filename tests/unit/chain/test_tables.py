@@ -177,7 +177,7 @@ class Rationed:
 
     members = tuple(Address(number.to_bytes(20, "big")) for number in range(1, 201))
     core = load_contract("LocalCore")
-    max_blocks = 20
+    most = 20
 
     def __init__(self) -> None:
         self.asked: Counter[int] = Counter()
@@ -186,7 +186,7 @@ class Rationed:
         await asyncio.sleep(0.05)
         second = int(asyncio.get_running_loop().time())
         self.asked[second] += 1
-        if self.asked[second] > self.max_blocks:
+        if self.asked[second] > self.most:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 429")
         which, anybody = (str(SET.avs), SET.number), str(self.members[0])
         if data == self.core.call("getOperatorTableCalculator", which):
@@ -211,8 +211,8 @@ def test_a_large_set_s_keys_are_read_also_where_an_endpoint_answers_few_requests
         assert len(await tables._operators(SET, BlockNumber(1))) == len(chain.members)
         keys = await asyncio.gather(*(tables.holder_of(SET, one) for one in chain.members))
         assert len(keys) == len(chain.members)
-        assert asyncio.get_running_loop().time() < 2 * 2 * len(chain.members) / chain.max_blocks
-        chain.max_blocks = 0
+        assert asyncio.get_running_loop().time() < 2 * 2 * len(chain.members) / chain.most
+        chain.most = 0
         with pytest.raises(ChainError):
             await gather_or_cancel(tables.holder_of(SET, one) for one in chain.members)
         asked = chain.asked.total()

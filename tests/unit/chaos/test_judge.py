@@ -81,7 +81,7 @@ def ledger(value: int = TRUTH, status: ExecutionStatus = ExecutionStatus.COMPLET
 SAID = (attested(ANNA, TRUTH), attested(BERT, TRUTH))
 FINE = Facts(
     weights={ANNA: 40, BERT: 35, CLEO: 25},
-    add_attestation=SAID,
+    attested=SAID,
     observed=(),
     journals={one.operator: Journal((one,), ()) for one in SAID},
     ledger=ledger(),
@@ -100,14 +100,12 @@ def test_a_run_that_keeps_every_promise_is_let_pass() -> None:
 
 
 BROKEN = {
-    "signed twice": replace(
-        FINE, add_attestation=(*SAID, attested(ANNA, 5)), journals={BERT: FINE.journals[BERT]}
-    ),
+    "signed twice": replace(FINE, attested=(*SAID, attested(ANNA, 5)), journals={BERT: FINE.journals[BERT]}),
     "observed twice": replace(FINE, observed=(observed(ANNA, 1), observed(ANNA, 2))),
     "its journal does not hold": replace(FINE, journals={ANNA: Journal((), ())}),
     "was completed twice": replace(FINE, ledger=replace(ledger(), completions=(completed(TRUTH),) * 2)),
     "Two results have a quorum": replace(
-        FINE, add_attestation=(*SAID, attested(ANNA, 5), attested(BERT, 5)), journals={}
+        FINE, attested=(*SAID, attested(ANNA, 5), attested(BERT, 5)), journals={}
     ),
     "wrong result": replace(FINE, ledger=ledger(TRUTH + 1)),
     "never ended": replace(FINE, ledger=ledger(status=ExecutionStatus.RUNNING), in_the_calm=frozenset()),

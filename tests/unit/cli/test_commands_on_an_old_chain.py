@@ -24,7 +24,7 @@ class OldChain:
     world: ChainUnderTest
     endpoint: CountingChain
     workflow: RegisteredWorkflow
-    execute: list[ExecutionId] = field(default_factory=list)
+    executed: list[ExecutionId] = field(default_factory=list)
 
 
 @asynccontextmanager
@@ -40,7 +40,7 @@ async def old_chain() -> AsyncIterator[OldChain]:
         assert workflow is not None
         old = OldChain(world, CountingChain(ledger), workflow)
         for number in range(10):
-            old.execute.append(await world.execute(which, b"%d" % number))
+            old.executed.append(await world.execute(which, b"%d" % number))
             ledger.skip(BLOCKS // 10)
         yield old
 
@@ -53,24 +53,26 @@ async def test_logs_of_a_workflow_begin_with_its_latest_executions() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked(limit=2))
-        assert log.executions_of(old.workflow.workflow_id) == old.execute[-2:]
-        assert old.endpoint.asked["events"] <= 2 * A_TENTH + FEW
+        assert log.executions_of(old.workflow.workflow_id) == old.executed[-2:]
+        assert old.endpoint.request_counts["events"] <= 2 * A_TENTH + FEW
 
 
 async def test_logs_of_all_executions_need_no_block_from_before_the_registration() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked())
-        assert log.executions_of(old.workflow.workflow_id) == old.execute
-        assert old.endpoint.asked["events"] <= 10 * A_TENTH + FEW, "the first million blocks are not read"
+        assert log.executions_of(old.workflow.workflow_id) == old.executed
+        assert old.endpoint.request_counts["events"] <= 10 * A_TENTH + FEW, (
+            "the first million blocks are not read"
+        )
 
 
 async def test_logs_since_some_days_ago_read_these_days() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked("3d"))
-        assert log.executions_of(old.workflow.workflow_id) == old.execute[-1:]
-        assert old.endpoint.asked["events"] <= 2 * A_TENTH + FEW
+        assert log.executions_of(old.workflow.workflow_id) == old.executed[-1:]
+        assert old.endpoint.request_counts["events"] <= 2 * A_TENTH + FEW
 
 
 async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], bool]:
@@ -86,16 +88,16 @@ async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], b
 async def test_debug_looks_back_until_it_has_enough_timeouts() -> None:
     async with old_chain() as old:
         found, may_be_more = await timed_out(old, limit=2)
-        assert found == old.execute[-2:]
+        assert found == old.executed[-2:]
         assert may_be_more
-        assert old.endpoint.asked["events"] <= 2 * A_TENTH + FEW
+        assert old.endpoint.request_counts["events"] <= 2 * A_TENTH + FEW
 
 
 async def test_debug_looks_back_by_itself_for_a_million_blocks_and_further_if_told() -> None:
     async with old_chain() as old:
         found, may_be_more = await timed_out(old, limit=100)
-        assert found[-9:] == old.execute[-9:]
+        assert found[-9:] == old.executed[-9:]
         assert may_be_more
-        assert old.endpoint.asked["events"] <= 10 * A_TENTH + FEW
-        assert await timed_out(old, limit=100, limit_lookback=False) == (old.execute, False)
-        assert await timed_out(old, since="3d") == (old.execute[-1:], True)
+        assert old.endpoint.request_counts["events"] <= 10 * A_TENTH + FEW
+        assert await timed_out(old, limit=100, limit_lookback=False) == (old.executed, False)
+        assert await timed_out(old, since="3d") == (old.executed[-1:], True)

@@ -39,26 +39,26 @@ class Story:
         self.group = AlertGroup(RULE, {})
         self.numbers = MetricHistory()
         self.now = 0
-        self.under_way: Notification | None = None
+        self.in_flight: Notification | None = None
         self.heard: list[tuple[int, Notification]] = []
         self.taken_at: list[int] = []
 
-    def evaluate(self, broken: Sequence[str], answer: Answer = Answer.TAKEN) -> None:
+    def look(self, broken: Sequence[str], answer: Answer = Answer.TAKEN) -> None:
         self.now += LOOK_S
         family = GaugeMetricFamily("broken", "", labels=("what",))
         for one in broken:
             family.add_metric((one,), 1)
         self.numbers.update([family], self.now)
         self.group.evaluate(self.numbers, lambda _label, _value: None)
-        notice = self.under_way or self.group.next_notification(self.now)
-        self.under_way = notice if answer is Answer.AWAITED else None
+        notice = self.in_flight or self.group.next_notification(self.now)
+        self.in_flight = notice if answer is Answer.AWAITED else None
         if notice is not None and answer in (Answer.TAKEN, Answer.LOST):
             self.heard.append((self.now, notice))
         if notice is not None and answer is Answer.TAKEN:
             self.group.acknowledge(notice, self.now)
             self.taken_at.append(self.now)
 
-    def acknowledge(self) -> list[tuple[int, list[str], list[str]]]:
+    def told(self) -> list[tuple[int, list[str], list[str]]]:
         """When, what fires, what is over."""
         return [(now, names(notice.firing), names(notice.resolved)) for now, notice in self.heard]
 
@@ -71,10 +71,10 @@ def names(alerts: object) -> list[str]:
 def test_an_alert_is_told_once_it_has_held_and_again_when_it_is_over() -> None:
     story = Story()
     for _ in range(10):
-        story.evaluate(["pump"])
+        story.look(["pump"])
     for _ in range(10):
-        story.evaluate([])
-    assert story.acknowledge() == [(25, ["pump"], []), (70, [], ["pump"])]
+        story.look([])
+    assert story.told() == [(25, ["pump"], []), (70, [], ["pump"])]
     ((_, over),) = [(now, notice.resolved) for now, notice in story.heard if notice.resolved]
     (pump,) = over.values()
     assert (pump.since, pump.fired_at, pump.last_true_at, pump.resolved_at) == (5, 25, 50, 70)
@@ -83,36 +83,36 @@ def test_an_alert_is_told_once_it_has_held_and_again_when_it_is_over() -> None:
 def test_what_holds_for_a_moment_is_not_told() -> None:
     story = Story()
     for turn in range(100):
-        story.evaluate(["pump"] if turn % 5 else [])
-    assert story.acknowledge() == []
+        story.look(["pump"] if turn % 5 else [])
+    assert story.told() == []
     assert len(story.group.alerts) <= 1
 
 
 def test_what_comes_and_goes_once_it_fires_is_told_once() -> None:
     story = Story()
     for _ in range(5):
-        story.evaluate(["pump"])
+        story.look(["pump"])
     for turn in range(100):
-        story.evaluate(["pump"] if turn % 4 == 0 else [])
-    assert story.acknowledge() == [(25, ["pump"], [])]
+        story.look(["pump"] if turn % 4 == 0 else [])
+    assert story.told() == [(25, ["pump"], [])]
 
 
 def test_what_still_fires_is_told_again_after_hours() -> None:
     story = Story()
     for _ in range(2 * REPEAT_INTERVAL_S // LOOK_S + 10):
-        story.evaluate(["pump"])
-    assert story.acknowledge() == [(25 + REPEAT_INTERVAL_S * number, ["pump"], []) for number in range(3)]
+        story.look(["pump"])
+    assert story.told() == [(25 + REPEAT_INTERVAL_S * number, ["pump"], []) for number in range(3)]
 
 
 def test_who_could_not_be_reached_hears_the_present_and_what_has_ended() -> None:
     story = Story()
     for _ in range(20):
-        story.evaluate(["pump", "valve"], Answer.NONE)
+        story.look(["pump", "valve"], Answer.NONE)
     for _ in range(10):
-        story.evaluate(["pump"], Answer.NONE)
-    assert story.acknowledge() == []
-    story.evaluate(["pump"])
-    assert story.acknowledge() == [(155, ["pump"], ["valve"])]
+        story.look(["pump"], Answer.NONE)
+    assert story.told() == []
+    story.look(["pump"])
+    assert story.told() == [(155, ["pump"], ["valve"])]
 
 
 Turns = st.lists(
@@ -128,9 +128,9 @@ def test_whatever_arrives_or_is_lost_nobody_is_left_with_an_alert_that_is_over_n
     story = Story()
     for broken, answer, times in turns:
         for _ in range(times):
-            story.evaluate(sorted(broken), answer)
+            story.look(sorted(broken), answer)
     for _ in range(4 * AFTER_S // LOOK_S):
-        story.evaluate([])
+        story.look([])
     assert story.group.alerts == {}
 
     believed: set[Labels] = set()

@@ -80,7 +80,7 @@ def test_the_console_redacts_the_values_in_its_pages() -> None:
 async def test_alerts_are_redacted() -> None:
     async with open_pager() as pager:
         await Webhook(pager.url, {"Authorization": f"Bearer {TOKEN}"}).post({"alerts": [{"cause": ERROR}]})
-    assert pager.record == [{"alerts": [{"cause": REDACTED}]}]
+    assert pager.heard == [{"alerts": [{"cause": REDACTED}]}]
 
 
 async def test_traces_are_redacted() -> None:

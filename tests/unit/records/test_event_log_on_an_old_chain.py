@@ -21,7 +21,7 @@ BLOCKS = 1_000_000
 class OldChain:
     world: ChainUnderTest
     endpoint: CountingChain
-    execute: list[ExecutionId] = field(default_factory=list)
+    executed: list[ExecutionId] = field(default_factory=list)
 
 
 @asynccontextmanager
@@ -35,9 +35,9 @@ async def old_chain(before: int = 1) -> AsyncIterator[OldChain]:
         old = OldChain(world, CountingChain(ledger))
         ledger.skip(before)
         for number in range(10):
-            old.execute.append(await world.execute(workflow, b"%d" % number))
+            old.executed.append(await world.execute(workflow, b"%d" % number))
             ledger.skip(BLOCKS // 10)
-        await world.send(CancelExecution(old.execute[0]))
+        await world.send(CancelExecution(old.executed[0]))
         yield old
 
 
@@ -51,16 +51,16 @@ async def test_the_latest_executions_are_found_without_the_rest() -> None:
         for _ in range(2):
             await log.read_latest(is_enough)
             found = [one.execution.execution_id for one in await list_executions(log, ExecutionFilter())]
-            assert found == old.execute[:-3:-1]
+            assert found == old.executed[:-3:-1]
         # One range more is too large for the endpoint.
-        assert old.endpoint.asked["events"] <= 3 + 0.2 * BLOCKS / 10_000
+        assert old.endpoint.request_counts["events"] <= 3 + 0.2 * BLOCKS / 10_000
 
 
 async def test_nothing_is_read_from_before_the_first_execution() -> None:
     async with old_chain(before=BLOCKS) as old:
 
         async def count(_: BlockNumber) -> int:
-            return len(old.execute)
+            return len(old.executed)
 
         async def never(_: EventLog) -> bool:
             return False
@@ -68,22 +68,22 @@ async def test_nothing_is_read_from_before_the_first_execution() -> None:
         log = EventLog(old.endpoint, count=count)
         await log.read_latest(never)
         assert log.is_complete
-        assert list(log.executions()) == old.execute
-        assert old.endpoint.asked["events"] <= 3 + BLOCKS / 10_000
+        assert list(log.executions()) == old.executed
+        assert old.endpoint.request_counts["events"] <= 3 + BLOCKS / 10_000
 
 
 async def test_one_execution_is_found_alone_and_followed() -> None:
     async with old_chain() as old:
         whole, log = EventLog(old.endpoint), EventLog(old.endpoint)
         await whole.read()
-        old.endpoint.asked.clear()
+        old.endpoint.request_counts.clear()
         for _ in range(2):
-            await log.read_execution(old.execute[3])
-            assert log.events == whole.for_executions({old.execute[3]}).events
-        assert old.endpoint.asked.total() < 20
-        await old.world.send(CancelExecution(old.execute[3]))
-        await log.read_execution(old.execute[3])
-        assert log.execution(old.execute[3]).status is ExecutionStatus.CANCELLED
+            await log.read_execution(old.executed[3])
+            assert log.events == whole.for_executions({old.executed[3]}).events
+        assert old.endpoint.request_counts.total() < 20
+        await old.world.send(CancelExecution(old.executed[3]))
+        await log.read_execution(old.executed[3])
+        assert log.execution(old.executed[3]).status is ExecutionStatus.CANCELLED
 
 
 async def test_what_changed_since_is_read_with_all_that_went_before_in_its_executions() -> None:
@@ -94,4 +94,4 @@ async def test_what_changed_since_is_read_with_all_that_went_before_in_its_execu
         since = await block_at(old.endpoint, ChainTime(head.timestamp - BLOCKS // 4))
         assert BlockNumber(int(0.8 * BLOCKS)) < since < head.number
         await log.read_since(since)
-        assert log.events == whole.for_executions({old.execute[0], old.execute[9]}).events
+        assert log.events == whole.for_executions({old.executed[0], old.executed[9]}).events

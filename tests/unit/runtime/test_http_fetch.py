@@ -27,7 +27,7 @@ class Hostile(BaseHTTPRequestHandler):
         asked.append(self.path)
         getattr(self, urlsplit(self.path).path.strip("/").split("/")[0])()
 
-    def delivered_cross_chain(self):
+    def elsewhere(self):
         self.send_response(302)
         self.send_header("Location", "/taken")
         self.end_headers()

@@ -89,10 +89,10 @@ class Oracle:
     history: ChainHistory
     byzantine: frozenset[Address]
     """The Byzantine operators, which are assumed to sign anything."""
-    broken: Callable[[str], None]
+    report_violation: Callable[[str], None]
     epoch: int = 0
     """The true time at which the event loop's clock reads 0."""
-    judged: Counter[str] = field(default_factory=Counter)
+    checked_counts: Counter[str] = field(default_factory=Counter)
     """The number of signatures of each kind."""
     fault_exposure: dict[Address, FaultExposure] = field(default_factory=lambda: defaultdict(FaultExposure))
     committed: set[Address] = field(default_factory=set)
@@ -113,7 +113,7 @@ class Oracle:
         self._known.add(signed)
         self.history.update(self.clock())
         kind = kind_of(signed)
-        self.judged[kind] += 1
+        self.checked_counts[kind] += 1
         self._journal_losses[signed] = journal_losses
         if isinstance(signed, Observation):
             problem = self._check_repeated(signed)
@@ -123,7 +123,9 @@ class Oracle:
             self._attestations[signed.slot.observation_slot].append(signed)
         problem = problem or self.check(signed)
         if problem is not None:
-            self.broken(f"An honest operator signed the {kind} in {format_slot(signed.slot)}, but {problem}.")
+            self.report_violation(
+                f"An honest operator signed the {kind} in {format_slot(signed.slot)}, but {problem}."
+            )
 
     def check(self, signed: Signed) -> str | None:
         """Check a signature that is made now against the recorded history, without recording it."""

@@ -16,10 +16,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
-from hourglass.extensions.delivery.contracts.execution_numbers import (
-    find_execution_number,
-    read_execution_count,
-)
+from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count, find_execution_number
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,

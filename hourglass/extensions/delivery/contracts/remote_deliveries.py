@@ -16,10 +16,10 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
 from hourglass.extensions.delivery.contracts.recent_views import ViewCache
 from hourglass.extensions.delivery.contracts.reports_port import (
-    ConsumerRegistration,
     DeliverReport,
-    RemoteDeliveriesConfig,
+    ConsumerRegistration,
     RemoteLimits,
+    RemoteDeliveriesConfig,
 )
 from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.reasons import Reason

@@ -57,7 +57,7 @@ class _SignatureCollection:
     request: ReportRequest
     table: AnyTable
     tally: Tally
-    said: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
+    reports_by_digest: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
     refusals: dict[Address, Reason] = field(default_factory=dict)
     invalid_signers: set[Address] = field(default_factory=set)
     """Operators that have already sent an invalid signature for this report."""
@@ -91,7 +91,7 @@ class _SignatureCollection:
         if outcome is TallyOutcome.NOT_A_MEMBER:
             return Reason.NOT_A_MEMBER
         if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
-            self.said[digest] = signed_hash, message.result
+            self.reports_by_digest[digest] = signed_hash, message.result
             self.refusals.pop(message.operator, None)
             self.wakeup.set()
         return None
@@ -104,7 +104,7 @@ class _SignatureCollection:
     def describe_progress(self) -> str:
         """Describe the share of stake that has signed, and the refusals, for use in an error message."""
         total = self.table.total_weights[0]
-        signed = max((self.tally.stake_of(digest)[0] for digest in self.said), default=0)
+        signed = max((self.tally.stake_of(digest)[0] for digest in self.reports_by_digest), default=0)
         refusal_counts = Counter(reason.code for reason in self.refusals.values())
         refusal_summary = ", ".join(f"{count} × {code}" for code, count in refusal_counts.most_common())
         share = (
@@ -194,7 +194,7 @@ class ReportSignatures:
         digest = collection.tally.quorum()
         if digest is None:
             return None
-        signed_hash, report = collection.said[digest]
+        signed_hash, report = collection.reports_by_digest[digest]
         signed = collection.tally.signatures_of(digest)
         signatures = exclude_faulty_signers(
             signed, collection.invalid_signers, collection.table, collection.tally.threshold

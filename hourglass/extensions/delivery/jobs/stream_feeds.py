@@ -51,14 +51,14 @@ class TrackedFeed:
     is_due: bool = False
     """Stays True until the feed is read, so that a fluctuating price cannot keep postponing failover."""
     consumer: Consumer | None = None
-    known: TimedPrice | None = None
+    on_chain_answer: TimedPrice | None = None
     """The value last read from the feed, or None if this node does not update the feed for this stream."""
     read_at: float = float("-inf")
 
     @property
     def needs_update(self) -> bool:
         """True if the feed's update rule calls for the latest value, given the feed's last known value."""
-        rule, known = self.value.rule, self.known
+        rule, known = self.value.rule, self.on_chain_answer
         return (
             rule is not None
             and known is not None
@@ -135,10 +135,10 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def do(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before = tracked.known
+        before = tracked.on_chain_answer
         declined = await self._refresh_feed(tracked)
         # If the feed has changed, another aggregator is active. Leave the update to it unless this node is the leader.
-        should_update = tracked.known == before or not self.turns.predecessors(
+        should_update = tracked.on_chain_answer == before or not self.turns.predecessors(
             ExecutionId(tracked.key[0]), tracked.key[1]
         )
         if (
@@ -169,7 +169,7 @@ class StreamFeedWork(Work[TrackedFeed]):
                 known = found.latest
             else:
                 declined = "The feed accepts only values from executions with a different payload."
-        tracked.known, tracked.read_at = known, self.now
+        tracked.on_chain_answer, tracked.read_at = known, self.now
         return declined
 
     async def _update(self, tracked: TrackedFeed, feed: Consumer) -> None:
@@ -185,7 +185,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
         receipt = await self.send(call)
-        tracked.known = decode_price(proof.signed)
+        tracked.on_chain_answer = decode_price(proof.signed)
         log.info("updated a feed", gas_used=receipt.gas_used, **self.log_fields(tracked))
 
     def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:

@@ -20,13 +20,9 @@ from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.extensions.schedules.contracts.calls import (
-    build_create_call,
-    build_create_for_events_call,
-    decode_terms,
-)
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call, decode_terms
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
-from hourglass.extensions.schedules.contracts.errors import check_gas_price, decode_start_revert
+from hourglass.extensions.schedules.contracts.errors import decode_start_revert, check_gas_price
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules, decode_runs
 from hourglass.extensions.schedules.contracts.listing import (
@@ -36,12 +32,7 @@ from hourglass.extensions.schedules.contracts.listing import (
     may_succeed_with_smaller_batch,
 )
 from hourglass.extensions.schedules.contracts.lists import ContractLists
-from hourglass.extensions.schedules.contracts.overviews import (
-    NEVER,
-    decode_spending,
-    event_overview,
-    timed_overview,
-)
+from hourglass.extensions.schedules.contracts.overviews import NEVER, event_overview, decode_spending, timed_overview
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     NotStarted,

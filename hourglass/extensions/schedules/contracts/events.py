@@ -15,12 +15,12 @@ from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
-    EventScan,
+    StartedExecution,
     EventSchedule,
+    EventScan,
     NotStarted,
     Occurrence,
     Run,
-    StartedExecution,
     StartOccurrence,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts

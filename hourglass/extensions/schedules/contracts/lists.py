@@ -13,12 +13,7 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, wide_ranges
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
-from hourglass.extensions.schedules.contracts.listing import (
-    MAX_PAGES_PER_POLL,
-    PAGE_SIZE,
-    PageRotation,
-    may_succeed_with_smaller_batch,
-)
+from hourglass.extensions.schedules.contracts.listing import MAX_PAGES_PER_POLL, PAGE_SIZE, PageRotation, may_succeed_with_smaller_batch
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
 
 MAX_FULL_READ = 500

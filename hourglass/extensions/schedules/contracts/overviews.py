@@ -5,7 +5,7 @@ from typing import Any
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
-from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time, occurrences_per_day
+from hourglass.workflow.schedules import RecentSpending, occurrences_per_day, estimate_depletion_time
 
 NEVER = 2**40 - 1
 START_GAS = 400_000

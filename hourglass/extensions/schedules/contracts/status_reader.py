@@ -11,8 +11,8 @@ from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
     ScheduleStatus,
-    describe_schedule,
     latest_missed_run,
+    describe_schedule,
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber

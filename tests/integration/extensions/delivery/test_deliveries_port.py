@@ -246,7 +246,7 @@ async def test_a_contract_written_for_cre_obeys_the_creator_in_order_since_it_wa
     await scene.name(receiver)
     early = await scene.refusal(scene.first)
     assert (early.outcome, early.error.partition("(")[0]) == (RefusalOutcome.DECLINED, "StartedTooEarly")
-    older, strangers, newer = [await scene.completed(for_account=who) for who in (None, THIRD_PARTY, None)]
+    older, strangers, newer = [await scene.completed(by=who) for who in (None, THIRD_PARTY, None)]
     await scene.name(receiver, 2 * GAS_LIMIT)  # which keeps the time
     assert (await scene.deliver(newer)).succeeded
     outdated, foreign = await scene.refusal(older), await scene.refusal(strangers)

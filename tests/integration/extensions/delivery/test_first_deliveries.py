@@ -44,7 +44,7 @@ class Scene:
             self.chain, self.deliveries.address, self.world.admin, self.workflow, FIRST, consumer
         )
 
-    async def prepare_restart(self, by: Account | None = None) -> DeliverResult | DeliveryRefusal:
+    async def prepared(self, by: Account | None = None) -> DeliverResult | DeliveryRefusal:
         """The delivery of another execution's result."""
         execution = await self.world.execute(self.workflow, account=by)
         await self.world.send(await self.world.submission(execution, FIRST, PRICE))
@@ -83,7 +83,7 @@ async def test_an_aggregator_judges_for_contracts_that_can_not(scene: Scene) -> 
     receiver = await deploy_receiver(scene.chain, scene.world.admin)
     await scene.name(receiver)
     assert await scene.deliveries.is_open_to_third_parties(receiver)
-    strangers, own = await scene.prepare_restart(THIRD_PARTY), await scene.prepare_restart()
+    strangers, own = await scene.prepared(THIRD_PARTY), await scene.prepared()
     assert isinstance(strangers, DeliveryRefusal)
     assert (strangers.outcome, strangers.is_checked_on_chain) == (RefusalOutcome.DECLINED, False)
     assert isinstance(own, DeliverResult)
@@ -96,7 +96,7 @@ async def test_contracts_that_judge_for_themselves_are_served_as_before(scene: S
     feed = await deploy(scene.chain, admin, "PriceFeed", *arguments)
     await scene.name(feed)
     assert not await scene.deliveries.is_open_to_third_parties(feed)
-    ready = await scene.prepare_restart()
+    ready = await scene.prepared()
     assert isinstance(ready, DeliverResult)
     assert ready.is_checked_on_chain
     assert (await TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10).send(ready)).succeeded

@@ -92,9 +92,7 @@ class Scene:
         signatures = {who: sign(keys[who], table.digest(about), default_backend()) for who in chosen}
         return certify(table, about, signatures, default_backend())
 
-    async def prepare_restart(
-        self, report: bytes, certificate: Certificate
-    ) -> DeliverReport | DeliveryRefusal:
+    async def prepared(self, report: bytes, certificate: Certificate) -> DeliverReport | DeliveryRefusal:
         return await self.remote.prepare(self.execution, report, certificate.encode(), THIRD_PARTY.address)
 
 
@@ -130,13 +128,13 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
 async def test_a_report_that_a_quorum_has_signed_takes_effect_once(scene: Scene) -> None:
     report = await scene.report()
     certificate = await scene.signed(report, 1, 2, 3, 4)
-    ready = await scene.prepare_restart(report, certificate)
+    ready = await scene.prepared(report, certificate)
     assert isinstance(ready, DeliverReport)
     receipt = await TransactionSender(scene.chain, THIRD_PARTY).send(ready)
     assert receipt.succeeded
     (answer,) = await scene.chain.view(load_contract("PriceFeed"), scene.feed, "latestAnswer")
     assert answer == 5_008
-    again = await scene.prepare_restart(report, certificate)
+    again = await scene.prepared(report, certificate)
     assert isinstance(again, DeliveryRefusal)
     assert again.outcome is RefusalOutcome.DELIVERED
 
@@ -144,35 +142,31 @@ async def test_a_report_that_a_quorum_has_signed_takes_effect_once(scene: Scene)
 async def test_what_the_contract_refuses_is_told_by_name(scene: Scene) -> None:
     report = await scene.report()
     with pytest.raises(ChainError, match=r"ThresholdNotMet\(0, 30, 150, 6667") as caught:
-        await scene.prepare_restart(report, await scene.signed(report, 0, 1))
+        await scene.prepared(report, await scene.signed(report, 0, 1))
     assert caught.value.reason is Reason.THRESHOLD_NOT_MET
     certificate = await scene.signed(report, 1, 2, 3, 4)
     operator_set = (await scene.remote.terms()).operator_set
     await scene.world.republish(operator_set, [(20,)] * 5, 0)
     with pytest.raises(ChainError, match=r"OtherTable\("):
-        await scene.prepare_restart(report, certificate)
-    assert isinstance(
-        await scene.prepare_restart(report, await scene.signed(report, 1, 2, 3, 4)), DeliverReport
-    )
+        await scene.prepared(report, certificate)
+    assert isinstance(await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4)), DeliverReport)
 
 
 async def test_an_expired_report_is_rejected_and_its_renewal_is_accepted(scene: Scene) -> None:
     report = await scene.report()
     await scene.wait(MAX_LIFETIME_S)
     with pytest.raises(ChainError, match=r"ReportExpired\(") as caught:
-        await scene.prepare_restart(report, await scene.signed(report, 1, 2, 3, 4))
+        await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
     assert caught.value.reason is Reason.REPORT_EXPIRED
     renewed = await scene.report()
-    assert isinstance(
-        await scene.prepare_restart(renewed, await scene.signed(renewed, 1, 2, 3, 4)), DeliverReport
-    )
+    assert isinstance(await scene.prepared(renewed, await scene.signed(renewed, 1, 2, 3, 4)), DeliverReport)
 
 
 async def test_a_result_stays_owed_after_a_kept_report_reached_the_replaced_consumer(scene: Scene) -> None:
     chain, sender = scene.chain, TransactionSender(scene.chain, scene.world.admin)
 
     async def deliver(report: bytes) -> bool:
-        ready = await scene.prepare_restart(report, await scene.signed(report, 1, 2, 3, 4))
+        ready = await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
         assert isinstance(ready, DeliverReport)
         await sender.send(ready)
         uncached = EvmRemoteDeliveries(chain, scene.remote.address)

@@ -122,13 +122,13 @@ class Scene:
         assert isinstance(ready, StartOccurrence), ready
         return begun_by(await self.world.send(ready, THIRD_PARTY))
 
-    async def delivery_failure_message(self, occurrence: Occurrence) -> NotStarted:
+    async def refusal(self, occurrence: Occurrence) -> NotStarted:
         await self.charge()
         refused = await self.schedules.prepare(occurrence, THIRD_PARTY.address)
         assert isinstance(refused, NotStarted)
         return refused
 
-    async def backfill(self, execution: ExecutionId) -> None:
+    async def complete(self, execution: ExecutionId) -> None:
         await self.world.send(await self.world.submission(execution, FIRST, b"done"))
 
 
@@ -174,7 +174,7 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     assert (made.owner, made.creator, made.workflow) == (scene.me, scene.me, ONE_PHASE.name)
     assert (made.is_paused, made.balance_wei) == (False, ETHER)
     at = Occurrence(made.schedule, first)
-    early = await scene.delivery_failure_message(at)
+    early = await scene.refusal(at)
     assert early == NotStarted(Reason.NOT_DUE, f"NotDue({first})", is_over=True)
     assert await scene.due() == ()
 
@@ -185,7 +185,7 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     execution = await scene.world.chain.execution(started)
     assert execution is not None
     assert (execution.initiator, execution.payload) == (made.schedule, b"ETH/USD")
-    assert (await scene.delivery_failure_message(at)).is_over
+    assert (await scene.refusal(at)).is_over
     stands = await scene.stands()
     assert stands.next_at == first + 3 * HOUR
     assert 0 < ETHER - stands.balance_wei < ETHER // 100
@@ -204,10 +204,10 @@ async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     second = Occurrence(made.schedule, made.next_at + 60)
     await scene.until(second.at)
     if overlap == "wait":
-        refused = await scene.delivery_failure_message(second)
+        refused = await scene.refusal(second)
         assert refused == NotStarted(Reason.NOT_DUE, f"StillRunning(0x{before.hex()})")
         assert await scene.due() == ()
-        await scene.backfill(before)
+        await scene.complete(before)
     assert await scene.due() == (second,)
     assert (await scene.start(second) is None) == (overlap == "skip")
     assert (await scene.stands()).next_at == second.at + 60
@@ -232,9 +232,7 @@ async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_com
     await scene.until(first + 5)
     assert (await scene.stands()).is_paused
     assert await scene.due() == ()
-    assert await scene.delivery_failure_message(Occurrence(made.schedule, first)) == NotStarted(
-        Reason.NOT_DUE, "Paused()"
-    )
+    assert await scene.refusal(Occurrence(made.schedule, first)) == NotStarted(Reason.NOT_DUE, "Paused()")
     await scene.by_owner(made.schedule, "setPaused", False)
     assert (await scene.stands()).next_at == first + HOUR
 
@@ -242,7 +240,7 @@ async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_com
     await scene.start(Occurrence(made.schedule, first + HOUR))
     assert (await scene.stands()).next_at is None
     await scene.until(first + 3 * HOUR)
-    refused = await scene.delivery_failure_message(Occurrence(made.schedule, first + 2 * HOUR))
+    refused = await scene.refusal(Occurrence(made.schedule, first + 2 * HOUR))
     assert refused == NotStarted(Reason.NOT_DUE, "NotDue(0)", is_over=True)
 
 
@@ -268,7 +266,7 @@ async def test_what_cannot_be_paid_is_not_started(
     made = await scene.made(schedule("1m"), limits, deposit)
     assert made.next_at is not None
     await scene.until(made.next_at)
-    refused = await scene.delivery_failure_message(Occurrence(made.schedule, made.next_at))
+    refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
     assert (refused.reason, refused.is_over) == (Reason.SCHEDULE_UNPAID, False)
     assert refused.detail.startswith(says)
     assert len(await scene.due()) == 1, "it stays due"
@@ -279,7 +277,7 @@ async def test_a_schedule_without_ether_is_not_listed_as_due(scene: Scene) -> No
     assert made.next_at is not None
     await scene.until(made.next_at)
     assert await scene.due() == ()
-    refused = await scene.delivery_failure_message(Occurrence(made.schedule, made.next_at))
+    refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
     assert refused.detail.startswith("DepositTooSmall("), "asked for itself it tells why"
 
 
@@ -356,7 +354,7 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
     assert occurrence == Occurrence(
         made.address, early.block, StartingEvent(emitter, early.tx_hash, 0, (MOVED, b"\x01" * 32), b"early")
     )
-    refused = await scene.delivery_failure_message(occurrence)
+    refused = await scene.refusal(occurrence)
     assert refused == NotStarted(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
 
     event = StartingEvent(emitter, b"\x07" * 32, 3, (MOVED, b"\x01" * 32, b"\x02" * 32), b"moved")
@@ -367,13 +365,13 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
     assert execution is not None
     assert (execution.initiator, decode_event_payload(execution.payload)) == (made.address, event)
     running = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
-    assert await scene.delivery_failure_message(wanted) == running
+    assert await scene.refusal(wanted) == running
     begun = StartedExecution(made.address, started)
     assert await schedules.started_executions((made,), THIRD_PARTY.address) == (begun,)
     assert await schedules.started_executions((made,), scene.me) == ()
 
     # Nothing is ever owed.
-    await scene.backfill(started)
+    await scene.complete(started)
     unpaid = await schedules.prepare_payment(begun, THIRD_PARTY.address)
     assert isinstance(unpaid, NotStarted)
     assert (unpaid.reason, unpaid.is_over) == (Reason.NOT_DUE, True)
@@ -420,7 +418,7 @@ async def test_an_event_whose_execution_failed_without_a_result_is_started_again
     assert one.payload == other.payload
     with pytest.raises(RevertedError, match="NothingToRestart"):
         await again(first)  # it is not the latest
-    await scene.backfill(second)
+    await scene.complete(second)
     with pytest.raises(RevertedError, match="NothingToRestart"):
         await again(second)
 
@@ -435,21 +433,21 @@ async def test_a_long_event_is_told_by_its_hash_and_started_again_like_any_other
     assert execution is not None
     assert execution.payload == encode_event_payload(long)
     running = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
-    assert await scene.delivery_failure_message(happened) == running
+    assert await scene.refusal(happened) == running
     await world.advance(HOUR)
     await world.send(CheckPhaseTimeout(started, FIRST))
     again = await scene.start(happened)
     assert again not in (None, started)
 
     longer = replace(long, data=bytes(MAX_DATA_BYTES + 1))
-    refused = await scene.delivery_failure_message(replace(happened, event=longer))
+    refused = await scene.refusal(replace(happened, event=longer))
     assert refused.detail.startswith("PayloadTooLarge(8192, ")
     assert refused.is_over, "it takes no other event's place"
 
 
 async def test_smaller_amounts_start_nothing(scene: Scene) -> None:
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,), at_least=1_000)
-    refused = await scene.delivery_failure_message(moved(made, 999))
+    refused = await scene.refusal(moved(made, 999))
     assert refused == NotStarted(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
     assert await scene.start(moved(made, 1_000)) is not None
 
@@ -457,7 +455,7 @@ async def test_smaller_amounts_start_nothing(scene: Scene) -> None:
 async def test_a_log_has_one_form(scene: Scene) -> None:
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
     event = StartingEvent(made.emitter, b"\x07" * 32, 3, (MOVED, *[b"\x01" * 32] * 5), b"")
-    refused = await scene.delivery_failure_message(Occurrence(made.address, made.since, event))
+    refused = await scene.refusal(Occurrence(made.address, made.since, event))
     assert refused.detail == "OtherEvent()"
 
 
@@ -578,7 +576,7 @@ async def test_an_early_start_is_rejected_and_replaced_at_once(scene: Scene) -> 
     cancelled = await scene.world.chain.execution(early)
     assert cancelled is not None
     assert cancelled.status is ExecutionStatus.CANCELLED
-    assert (await scene.delivery_failure_message(occurrence)).is_over, "a timely execution is left alone"
+    assert (await scene.refusal(occurrence)).is_over, "a timely execution is left alone"
     with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
         await sent(scene, occurrence.schedule, encode_replace(again), THIRD_PARTY)
 
@@ -587,12 +585,12 @@ async def test_an_early_start_with_a_result_is_rejected_and_never_repeated(scene
     """Agents of earlier releases sign early starts."""
     await scene.world.register_workflow(replace(TWO_PHASES, name=ONE_PHASE.name))
     early, occurrence = await started_early(scene)
-    await scene.backfill(early)
+    await scene.complete(early)
     assert await rejection(scene, early, occurrence) is Reason.STARTED_BEFORE_EVENT
-    assert (await scene.delivery_failure_message(occurrence)).is_over
+    assert (await scene.refusal(occurrence)).is_over
     await scene.world.advance(HOUR)
     await scene.world.send(CheckPhaseTimeout(early, SECOND))
-    refused = await scene.delivery_failure_message(occurrence)
+    refused = await scene.refusal(occurrence)
     assert (refused.is_over, refused.may_restart) == (True, False)
 
 
@@ -624,7 +622,7 @@ async def test_an_early_start_is_found_however_many_blocks_before_its_event(
     _, occurrence = await started_early(scene)
     await scene.world.advance(1)
     occurrence = replace(occurrence, at=occurrence.at + 1)
-    assert (await scene.delivery_failure_message(occurrence)).may_restart
+    assert (await scene.refusal(occurrence)).may_restart
     assert await scene.start(occurrence) is not None
 
 
@@ -643,7 +641,7 @@ async def test_an_old_event_is_neither_restarted_by_a_third_party_nor_paid_for_n
         (failed, encode_restart(first), THIRD_PARTY),
         (missed, encode_start(missed), UNLISTED),
     ):
-        refused = await scene.delivery_failure_message(occurrence)
+        refused = await scene.refusal(occurrence)
         assert (refused.reason, refused.is_over, refused.may_restart) == (Reason.EVENT_TOO_OLD, True, False)
         late = await sent(scene, made.address, data, sender)
         assert await rejection(scene, late, occurrence) is Reason.EVENT_TOO_OLD
@@ -673,13 +671,13 @@ async def test_a_stream_that_a_third_party_started_is_replaced_at_once(scene: Sc
     await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
     first = await sent(scene, occurrence.schedule, encode_start(occurrence), UNLISTED)
     assert await scene.start(occurrence) not in (None, first)
-    assert (await scene.delivery_failure_message(occurrence)).is_over, "the aggregator's own start stays"
+    assert (await scene.refusal(occurrence)).is_over, "the aggregator's own start stays"
 
 
 async def test_an_aggregator_leaves_an_execution_that_the_owner_cancelled(scene: Scene) -> None:
     early, occurrence = await started_early(scene)
     await scene.by_owner(occurrence.schedule, "cancel", early)
-    refused = await scene.delivery_failure_message(occurrence)
+    refused = await scene.refusal(occurrence)
     assert (refused.is_over, refused.may_restart) == (True, False)
     with pytest.raises(RevertedError, match="NothingToRestart"):
         await sent(scene, occurrence.schedule, encode_restart(early), THIRD_PARTY)

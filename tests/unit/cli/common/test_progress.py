@@ -24,11 +24,11 @@ class Screen(io.StringIO):
 
     def __init__(self) -> None:
         super().__init__()
-        self.spinner = threading.Event()
+        self.drawn = threading.Event()
 
     def write(self, text: str) -> int:
         if "Reading" in text:
-            self.spinner.set()
+            self.drawn.set()
         return super().write(text)
 
     def isatty(self) -> bool:
@@ -46,10 +46,10 @@ def screen(monkeypatch: pytest.MonkeyPatch) -> Screen:
 
 def test_a_terminal_sees_what_is_under_way_and_how_far_and_then_nothing_of_it(screen: Screen) -> None:
     with progress.show_progress("Reading"):
-        assert screen.spinner.wait(10)
-        screen.spinner.clear()
+        assert screen.drawn.wait(10)
+        screen.drawn.clear()
         progress.update_progress(1, 4)
-        assert screen.spinner.wait(10)
+        assert screen.drawn.wait(10)
     assert "Reading … 25 %" in screen.getvalue()
     after = screen.getvalue().rsplit("Reading", 1)[1]
     assert "\x1b[2K" in after, "its line is erased"
@@ -58,7 +58,7 @@ def test_a_terminal_sees_what_is_under_way_and_how_far_and_then_nothing_of_it(sc
 
 def test_within_other_work_the_outer_one_is_told(screen: Screen) -> None:
     with progress.show_progress("Reading"), progress.show_progress("something smaller"):
-        assert screen.spinner.wait(10)
+        assert screen.drawn.wait(10)
     assert "smaller" not in screen.getvalue()
 
 
@@ -66,7 +66,7 @@ def test_what_fails_leaves_nothing_either_and_the_next_work_is_shown(screen: Scr
     with pytest.raises(ValueError, match="no"), progress.show_progress("Reading"):
         raise ValueError("no")
     with progress.show_progress("Reading"):
-        assert screen.spinner.wait(10)
+        assert screen.drawn.wait(10)
 
 
 def test_a_pipe_sees_nothing(monkeypatch: pytest.MonkeyPatch, screen: Screen) -> None:

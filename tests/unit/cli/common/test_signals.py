@@ -119,7 +119,7 @@ async def test_a_node_that_can_finish_is_asked_to_and_ends_by_itself() -> None:
 
     async def node() -> None:
         os.kill(os.getpid(), signal.SIGTERM)
-        await stop.asked.wait()
+        await stop.requested.wait()
         await asyncio.sleep(0)
         ended.append("by itself")
 
@@ -136,7 +136,7 @@ async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_tol
     async def node() -> None:
         for _ in range(told):
             os.kill(os.getpid(), signal.SIGTERM)
-            await stop.asked.wait()
+            await stop.requested.wait()
         try:
             await asyncio.sleep(3_600)
         except asyncio.CancelledError:

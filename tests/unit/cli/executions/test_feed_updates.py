@@ -56,7 +56,7 @@ async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.Cap
     chain.failure = None
     assert await updates.update_if_due(proof(-200_000, 1_003))
     assert not await updates.update_if_due(proof(-200_000, 1_004))
-    assert len(chain.traffic) == 1
+    assert len(chain.sent) == 1
 
 
 async def test_an_address_without_a_feed_is_named_with_its_chain() -> None:

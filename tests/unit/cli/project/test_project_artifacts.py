@@ -137,7 +137,7 @@ def test_libraries_come_first_and_their_addresses_into_the_code(tmp_path: Path) 
     ],
 )
 def test_an_argument_is_what_its_author_wrote(kind: str, written: str, value: Any, tmp_path: Path) -> None:
-    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", input_types=(kind,))
+    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", takes=(kind,))
     (tmp_path / "hourglass.yaml").write_text(f"contracts:\n  Till: [Till, {written}]\n")
     (name, *arguments) = load_project(tmp_path).contracts["Till"]
     made = creation_code(tmp_path, name, arguments, {"feed": Address(b"\x07" * 20)})
@@ -158,7 +158,7 @@ def test_an_argument_is_what_its_author_wrote(kind: str, written: str, value: An
 def test_an_argument_that_can_t_be_meant_is_explained(
     kind: str, written: str, said: str, tmp_path: Path
 ) -> None:
-    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", input_types=(kind,))
+    compiled(tmp_path / "out", "src/Till.sol", "Till", "01", takes=(kind,))
     (tmp_path / "hourglass.yaml").write_text(f"contracts:\n  Till: [Till, {written}]\n")
     (name, *arguments) = load_project(tmp_path).contracts["Till"]
     with pytest.raises(

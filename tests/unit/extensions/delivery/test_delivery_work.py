@@ -60,16 +60,16 @@ class Chain:
         self.blocks: list[list[Any]] = [[]]
         self.forks = 0
         self.pool: list[Any] = [ConsumerSet(WORKFLOW, PHASE, Consumer(FEED, 100_000))]
-        self.traffic: list[tuple[float, Address, int]] = []
+        self.sent: list[tuple[float, Address, int]] = []
         """When, by whom, and the execution's number."""
         self.is_judged = True
         self.works: list[DeliveryWork] = []
         self.trouble: Callable[[DeliveryArguments], DeliveryRefusal | None] = lambda _: None
 
-    def append_events(self, who: Address, execution: ExecutionId) -> None:
+    def tell(self, who: Address, execution: ExecutionId) -> None:
         self.told.append((who, execution))
 
-    def backfill(self, number: int, by: Address = FEED) -> None:
+    def complete(self, number: int, by: Address = FEED) -> None:
         which = ExecutionId(number.to_bytes(32, "big"))
         self.pool.append(WorkflowExecutionStarted(which, WORKFLOW, by, b""))
         self.pool.append(PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"", 1, 1, FEED))
@@ -157,7 +157,7 @@ class Chain:
         async def send(call: Call) -> Receipt:
             assert isinstance(call, DeliverResult)
             number = int.from_bytes(call.data, "big")
-            self.traffic.append((asyncio.get_running_loop().time(), who, number))
+            self.sent.append((asyncio.get_running_loop().time(), who, number))
             self.pool.append(Delivered(ExecutionId(call.data), PHASE, FEED))
             while number not in self.delivered():
                 await asyncio.sleep(0.1)
@@ -181,7 +181,7 @@ def play(
                     turns=turns,
                     deliveries=chain,
                     send=chain.sender(who),
-                    delivered=partial(chain.append_events, who),
+                    delivered=partial(chain.tell, who),
                 )
                 chain.works.append(work)
                 told: Any = chain
@@ -200,12 +200,12 @@ def play(
 def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> None:
     async def story(chain: Chain) -> None:
         for number in range(1, 9):
-            chain.backfill(number)
+            chain.complete(number)
         await asyncio.sleep(60)
 
     together = play(story)
     first = submission_order(AGGREGATORS, ExecutionId(WORKFLOW), PHASE)[0]
-    assert [(who, number) for _, who, number in together.traffic] == [(first, one) for one in range(1, 9)]
+    assert [(who, number) for _, who, number in together.sent] == [(first, one) for one in range(1, 9)]
     for alone in AGGREGATORS:
         assert play(story, (alone,)).delivered() == list(range(1, 9)), "in order"
 
@@ -213,7 +213,7 @@ def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> Non
 def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_before_its_start() -> None:
     async def story(chain: Chain) -> None:
         chain.blocks[0] = [Delivered(ExecutionId(bytes(32)), PHASE, FEED)]
-        chain.backfill(1)
+        chain.complete(1)
         await asyncio.sleep(30)
 
     assert sorted(play(story).told) == [(who, (1).to_bytes(32, "big")) for who in AGGREGATORS]
@@ -221,7 +221,7 @@ def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_
 
 def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
     async def story(chain: Chain) -> None:
-        chain.backfill(1)
+        chain.complete(1)
         await asyncio.sleep(30)
         assert chain.delivered() == [1]
         (block,) = [number for number, one in enumerate(chain.blocks) if chain.delivered([one])]
@@ -230,7 +230,7 @@ def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
         await asyncio.sleep(60)
         assert chain.delivered() == [1]
 
-    assert len(play(story).traffic) == 2
+    assert len(play(story).sent) == 2
 
 
 def test_a_failing_consumer_delays_no_other_result_and_is_served_once_mended() -> None:
@@ -238,15 +238,15 @@ def test_a_failing_consumer_delays_no_other_result_and_is_served_once_mended() -
         chain.trouble = lambda arguments: (
             DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "busy") if arguments.number == 1 else None
         )
-        chain.backfill(1)
-        chain.backfill(2)
+        chain.complete(1)
+        chain.complete(2)
         await asyncio.sleep(60)
         assert chain.delivered() == [2]
         chain.trouble = lambda _: None
         await asyncio.sleep(120)
         assert chain.delivered() == [2, 1]
 
-    assert len(play(story).traffic) == 2
+    assert len(play(story).sent) == 2
 
 
 def test_where_nobody_else_keeps_the_order_an_aggregator_does_and_says_so_once() -> None:
@@ -256,7 +256,7 @@ def test_where_nobody_else_keeps_the_order_an_aggregator_does_and_says_so_once()
             DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "busy") if arguments.number == 1 else None
         )
         for number in (1, 2, 3):
-            chain.backfill(number)
+            chain.complete(number)
         await asyncio.sleep(60)
         chain.trouble = lambda _: None
         await asyncio.sleep(120)
@@ -276,7 +276,7 @@ def test_an_endpoint_that_fails_and_a_mistake_of_ours_cost_time_only(error: Exce
             raise error
 
         chain.trouble = fail
-        chain.backfill(1)
+        chain.complete(1)
         await asyncio.sleep(100)
         chain.trouble = lambda _: None
         await asyncio.sleep(60)
@@ -290,18 +290,18 @@ def test_an_endpoint_that_fails_and_a_mistake_of_ours_cost_time_only(error: Exce
 
 def test_strangers_results_wait_for_the_creator_s_and_are_given_up_without_an_alert() -> None:
     async def story(chain: Chain) -> None:
-        chain.backfill(1)
+        chain.complete(1)
         await asyncio.sleep(30)
         chain.trouble = lambda arguments: (
             DeliveryRefusal(RefusalOutcome.HOPELESS, "NotAPrice()") if arguments.number == 2 else None
         )
         for number in range(2, 100):
-            chain.backfill(number, by=STRANGER)
-        chain.backfill(100)
+            chain.complete(number, by=STRANGER)
+        chain.complete(100)
         await asyncio.sleep(200)
 
     chain = play(story, AGGREGATORS[:1])
-    numbers = [number for _, _, number in chain.traffic]
+    numbers = [number for _, _, number in chain.sent]
     assert numbers.index(100) < 10, "a few at once, and the creator's first"
     (work,) = chain.works
     assert work.given_up == 0
@@ -314,13 +314,13 @@ def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() 
         async def revert(call: Call) -> Receipt:
             assert isinstance(call, DeliverResult)
             number = int.from_bytes(call.data, "big")
-            chain.traffic.append((0.0, FEED, number))
+            chain.sent.append((0.0, FEED, number))
             raise RevertedError(Reason.CALL_REFUSED, "ConsumerFailed")
 
         (work,) = chain.works
         work.send = revert
         for number in range(1, 20):
-            chain.backfill(number, by=STRANGER)
+            chain.complete(number, by=STRANGER)
         await asyncio.sleep(3_000)
 
-    assert len(play(story, AGGREGATORS[:1]).traffic) <= 2 * MAX_UNSPONSORED_REVERTS + 4
+    assert len(play(story, AGGREGATORS[:1]).sent) <= 2 * MAX_UNSPONSORED_REVERTS + 4

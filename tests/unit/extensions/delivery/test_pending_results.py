@@ -63,7 +63,7 @@ class Chain:
         completed = PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"%d" % number, 1, 1, ME)
         self.say(completed, WorkflowCompleted(which))
 
-    def narrow_subjects(self) -> PendingDelivery:
+    def only(self) -> PendingDelivery:
         (one,) = self.owed.undelivered()
         return one
 
@@ -106,11 +106,11 @@ def test_nothing_is_owed_before_it_is_known_how_many_executions_came_before(chai
 def test_a_reorg_that_takes_a_delivery_back_makes_it_due_again(chain: Chain) -> None:
     chain.name()
     chain.run(1)
-    one = chain.narrow_subjects()
+    one = chain.only()
     one.progress.mark_done(5.0)
     chain.say(Delivered(execution(1), PHASE, FEED.account))
     chain.owed.rewind(BlockNumber(chain.block), 9.0)
-    assert chain.narrow_subjects() is one
+    assert chain.only() is one
     assert (one.progress.state, one.progress.since, one.progress.next_try) == (WorkState.DUE, 9.0, 0.0)
 
 
@@ -135,12 +135,9 @@ def test_a_deep_reorg_is_refused(chain: Chain) -> None:
 def test_naming_a_consumer_again_has_everything_tried_again(chain: Chain) -> None:
     chain.name()
     chain.run(1)
-    chain.narrow_subjects().progress.end(WorkState.GIVEN_UP, "NotAPrice(0x)")
+    chain.only().progress.end(WorkState.GIVEN_UP, "NotAPrice(0x)")
     chain.name(Consumer(STRANGER, 1))
-    assert (chain.narrow_subjects().progress.state, chain.narrow_subjects().progress.tries) == (
-        WorkState.DUE,
-        0,
-    )
+    assert (chain.only().progress.state, chain.only().progress.tries) == (WorkState.DUE, 0)
 
 
 def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain) -> None:
@@ -148,10 +145,10 @@ def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain)
     for who in (ME, STRANGER):
         chain.owed.sponsorship.record_sponsorship((WORKFLOW, who), who == ME)
     chain.run(1)
-    chain.narrow_subjects().progress.record_rejection(0.0, "busy")
+    chain.only().progress.record_rejection(0.0, "busy")
     count = MAX_ABANDONED + MAX_REWIND_BLOCKS
     for number in range(2, count):
-        chain.run(number, for_account=STRANGER if number % 2 else ME)
+        chain.run(number, by=STRANGER if number % 2 else ME)
         latest = next(reversed(chain.owed.deliveries.values()))
         latest.progress.end(WorkState.DECLINED, "")
         if number % 4 == 0:
@@ -166,10 +163,10 @@ def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain)
 def test_whom_the_creator_comes_to_trust_is_no_stranger_for_ever(chain: Chain) -> None:
     chain.name()
     chain.owed.sponsorship.record_sponsorship((WORKFLOW, STRANGER), False)
-    chain.run(1, for_account=STRANGER)
+    chain.run(1, by=STRANGER)
     assert chain.owed.unknown_initiators == ()
-    chain.owed.mark_processed(chain.narrow_subjects())
-    chain.run(2, for_account=STRANGER)
+    chain.owed.mark_processed(chain.only())
+    chain.run(2, by=STRANGER)
     assert chain.owed.unknown_initiators == ((WORKFLOW, STRANGER),)
 
 

@@ -41,7 +41,7 @@ class Scene:
 
     answers: Answers
     asked: list[ReportRequest] = field(default_factory=list)
-    add_refusal: list[Reason] = field(default_factory=list)
+    refused: list[Reason] = field(default_factory=list)
     signatures: ReportSignatures = field(init=False)
 
     def __post_init__(self) -> None:
@@ -54,7 +54,7 @@ class Scene:
         self.asked.append(request)
         for one in self.answers(request):
             if (reason := self.signatures.receive(one)) is not None:
-                self.add_refusal.append(reason)
+                self.refused.append(reason)
 
     async def certified(self) -> CertifiedReport:
         return await self.signatures.certify(REQUEST, samples.TABLE, samples.THRESHOLD)
@@ -117,7 +117,7 @@ def test_other_reports_and_others_answers_do_not_count() -> None:
     with pytest.raises(ChainError, match="55 % of the stake signed the report to chain 8453") as caught:
         run_simulated(scene.certified, 1)
     assert caught.value.reason is Reason.QUORUM_NOT_REACHED
-    assert scene.add_refusal[:4] == [
+    assert scene.refused[:4] == [
         Reason.NOT_A_MEMBER,
         Reason.WRONG_ROUND,
         Reason.WRONG_REFERENCE_TIMESTAMP,

@@ -89,7 +89,7 @@ class Home:
         consumer = Consumer(FEED, chain_id=chain_id, confirmations=confirmations)
         self.pool.append((chain_id, ConsumerSet(WORKFLOW, PHASE, consumer)))
 
-    def backfill(self, number: int) -> None:
+    def complete(self, number: int) -> None:
         which = ExecutionId(number.to_bytes(32, "big"))
         self.pool.append(WorkflowExecutionStarted(which, WORKFLOW, CREATOR, b""))
         self.pool.append(PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"r", 1, 1, ME))
@@ -165,20 +165,20 @@ class Elsewhere:
     is_down: bool = False
     delivered: list[int] = field(default_factory=list)
     asked: list[ReportRequest] = field(default_factory=list)
-    traffic: int = 0
+    sent: int = 0
     limits: RemoteLimits | None = LIMITS
     rejects: bool = False
     to_predecessor: set[int] = field(default_factory=set)
     """Results that a kept report delivered to a replaced consumer."""
 
     async def terms(self) -> RemoteDeliveriesConfig:
-        self._maybe_fail()
+        self._answer()
         return RemoteDeliveriesConfig(
             samples.CHAIN_ID, self.reports, Address(bytes(20)), samples.SET, samples.THRESHOLD, self.limits
         )
 
     async def latest_table_timestamp(self) -> ReferenceTimestamp:
-        self._maybe_fail()
+        self._answer()
         return ReferenceTimestamp(self.table)
 
     async def is_delivered(
@@ -188,29 +188,29 @@ class Elsewhere:
         number: int,
         named: ConsumerRegistration | None = None,
     ) -> bool:
-        self._maybe_fail()
+        self._answer()
         return number in self.delivered or (named is None and number in self.to_predecessor)
 
-    async def certify_report(self, request: ReportRequest, *_: object) -> CertifiedReport:
+    async def certified(self, request: ReportRequest, *_: object) -> CertifiedReport:
         self.asked.append(request)
         return CertifiedReport(request.number.to_bytes(32, "big"), CERTIFICATE)
 
     async def prepare(
         self, execution: ExecutionId, report: bytes, *_: object
     ) -> DeliverReport | DeliveryRefusal:
-        self._maybe_fail()
+        self._answer()
         if self.rejects:
             raise ChainError(Reason.REPORT_EXPIRED, "Chain 8453: ReportExpired(1800)")
         return DeliverReport(self.address, report, execution_id=execution)
 
     async def send(self, call: Call) -> Receipt:
-        self._maybe_fail()
+        self._answer()
         assert isinstance(call, DeliverReport)
         self.delivered.append(int.from_bytes(call.data, "big"))
-        self.traffic += 1
+        self.sent += 1
         return Receipt(TX, BlockNumber(0), True, 1, 1, ())
 
-    def _maybe_fail(self) -> None:
+    def _answer(self) -> None:
         if self.is_down:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "Chain 8453: no answer.")
 
@@ -252,17 +252,17 @@ def play(story: Story, home: Home | None = None) -> Elsewhere:
 def test_results_reach_the_chain_that_is_named_once_and_in_order() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(THIRD)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(10)
         assert not there.delivered, "nobody is named there"
         home.name(ELSEWHERE)
         for number in (2, 3, 4):
-            home.backfill(number)
+            home.complete(number)
         await asyncio.sleep(600)
 
     there = play(story)
     assert there.delivered == [2, 3, 4]
-    assert there.traffic == 3
+    assert there.sent == 3
     request = there.asked[0]
     which = report_id(samples.SET, told_of(ELSEWHERE, request.execution_id))
     assert request.slot[:3] == (samples.CHAIN_ID, REPORTS, expiring_report_id(which, 1_800))
@@ -272,7 +272,7 @@ def test_results_reach_the_chain_that_is_named_once_and_in_order() -> None:
 def test_operators_are_asked_once_a_result_is_as_final_as_its_author_wants_it() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE, confirmations=30)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(30 * BLOCK_S)
         assert not there.asked
         await asyncio.sleep(10)
@@ -283,11 +283,11 @@ def test_operators_are_asked_once_a_result_is_as_final_as_its_author_wants_it() 
 def test_by_default_operators_are_asked_once_the_result_is_finalized() -> None:
     async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE, confirmations=UNTIL_FINALIZED)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(200 * BLOCK_S)
         assert not there.asked
         assert work.longest_wait_s < 15, "waiting for finality raises no alert"
-        home.backfill(2)
+        home.complete(2)
         home.final = 1
         await asyncio.sleep(30)
         assert there.delivered == [1]
@@ -304,7 +304,7 @@ def test_an_expired_report_is_signed_again_once_per_period() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE)
         there.rejects = True
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(3_000)
         there.rejects = False
         await asyncio.sleep(400)
@@ -319,7 +319,7 @@ def test_an_expired_report_is_signed_again_once_per_period() -> None:
 def test_a_result_that_is_too_old_to_be_signed_is_given_up() -> None:
     async def story(home: Home, _: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(20)
         (status,) = work.status(ExecutionId((1).to_bytes(32, "big")))
         assert status["state"] == "given up"
@@ -332,7 +332,7 @@ def test_a_contract_of_an_earlier_release_gets_reports_without_expiry() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         there.limits = None
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(20)
 
     (request,) = play(story).asked
@@ -343,7 +343,7 @@ def test_a_delivery_to_a_replaced_consumer_does_not_count_for_the_new_one() -> N
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         there.to_predecessor.add(1)
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(300)
 
     assert play(story).delivered == [1]
@@ -353,7 +353,7 @@ def test_a_chain_that_is_down_gets_its_results_later_and_says_so_meanwhile() -> 
     async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE)
         there.is_down = True
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(120)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
         assert "Chain 8453: no answer." in told["error"]
@@ -370,7 +370,7 @@ def test_a_stake_table_that_is_there_and_not_here_is_named_and_awaited() -> None
     async def story(home: Home, _: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE)
         home.lacks_table = True
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(1_800)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
         assert f"Chain {samples.CHAIN_ID} lacks the operator table that chain 8453 uses" in told["error"]
@@ -383,14 +383,14 @@ def test_a_stake_table_that_is_there_and_not_here_is_named_and_awaited() -> None
 def test_what_a_reorg_there_takes_back_is_delivered_again() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(20)
         assert there.delivered == [1]
         there.delivered.clear()
         await asyncio.sleep(90)
 
     there = play(story)
-    assert (there.delivered, there.traffic) == ([1], 2)
+    assert (there.delivered, there.sent) == ([1], 2)
 
 
 def test_after_a_restart_nobody_signs_again_what_has_taken_effect() -> None:
@@ -398,13 +398,13 @@ def test_after_a_restart_nobody_signs_again_what_has_taken_effect() -> None:
 
     async def before(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(20)
         assert there.delivered == [1]
 
     async def after(home: Home, there: Elsewhere, _: ReportWork) -> None:
         there.delivered.append(1)
-        home.backfill(2)
+        home.complete(2)
         await asyncio.sleep(60)
 
     play(before, home)
@@ -416,7 +416,7 @@ def test_a_contract_that_believes_somebody_else_gets_nothing() -> None:
     async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
         there.reports = FEED
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(20)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
         assert f"only trusts {FEED}" in told["error"]
@@ -428,10 +428,10 @@ def test_a_contract_that_believes_somebody_else_gets_nothing() -> None:
 def test_after_a_table_update_there_operators_sign_by_the_new_table(moved: bool) -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE)
-        home.backfill(1)
+        home.complete(1)
         await asyncio.sleep(20)
         there.table += moved
-        home.backfill(2)
+        home.complete(2)
         await asyncio.sleep(20)
 
     first, second = play(story).asked

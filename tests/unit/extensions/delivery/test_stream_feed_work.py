@@ -37,7 +37,7 @@ class Scene:
     """Two aggregators in the order of their turns, and one feed."""
 
     chain: FeedChain = field(default_factory=FeedChain)
-    log_fields: Consumer | None = field(default_factory=lambda: Consumer(FEED))
+    named: Consumer | None = field(default_factory=lambda: Consumer(FEED))
     creator: Address = CREATOR
     works: list[StreamFeedWork] = field(default_factory=list)
     updates: list[tuple[int, int]] = field(default_factory=list)
@@ -46,11 +46,11 @@ class Scene:
     certificate_gas: int = 0
 
     def __post_init__(self) -> None:
-        self.works = [self._execute(turn) for turn in range(2)]
+        self.works = [self._work(turn) for turn in range(2)]
 
-    def _execute(self, turn: int) -> StreamFeedWork:
+    def _work(self, turn: int) -> StreamFeedWork:
         async def consumer_of(*_: object) -> Consumer | None:
-            return self.log_fields
+            return self.named
 
         async def send(call: Any) -> Any:
             receipt = await self.chain.send(call)
@@ -188,13 +188,13 @@ def test_a_feed_that_was_refusing_gets_the_latest_value_but_none_of_a_stream_tha
 
 
 def test_a_feed_that_is_named_later_gets_the_next_value() -> None:
-    scene = Scene(log_fields=None)
+    scene = Scene(named=None)
 
     async def story() -> None:
         await scene.stream(7, 7, 7)
         assert not scene.works[0].status(samples.EXECUTION)
-        scene.log_fields = Consumer(FEED)
-        scene.works[0].add(LoggedDeliveryEvent(1, b"", 0, b"", ConsumerSet(*KEY[:2], scene.log_fields)))
+        scene.named = Consumer(FEED)
+        scene.works[0].add(LoggedDeliveryEvent(1, b"", 0, b"", ConsumerSet(*KEY[:2], scene.named)))
         await scene.stream(7, 7)
 
     play(scene, story)

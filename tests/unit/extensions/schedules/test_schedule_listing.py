@@ -31,23 +31,23 @@ class Contract:
     schedules: dict[Address, Overview]
     costly: frozenset[Address] = frozenset()
     asked: list[int] = field(default_factory=list)
-    verify: list[tuple[Address, str]] = field(default_factory=list)
+    checked: list[tuple[Address, str]] = field(default_factory=list)
 
     async def candidates(self) -> Sequence[Address]:
         return list(self.schedules)
 
-    async def read_overviews(self, which: Sequence[Address]) -> Sequence[Overview]:
+    async def stand(self, which: Sequence[Address]) -> Sequence[Overview]:
         self.asked.append(len(which))
         if self.costly & set(which):
             raise RevertedError(Reason.CALL_REFUSED, "unknown")
         return [self.schedules[one] for one in which]
 
     async def is_registered(self, creator: Address, workflow: str) -> bool:
-        self.verify.append((creator, workflow))
+        self.checked.append((creator, workflow))
         return (creator, workflow) == (CREATOR, "service")
 
     def listed(self) -> ScheduleList:
-        return ScheduleList(self.candidates, self.read_overviews, self.is_registered)
+        return ScheduleList(self.candidates, self.stand, self.is_registered)
 
 
 def made(
@@ -119,8 +119,8 @@ async def test_a_workflow_that_is_registered_is_asked_about_once() -> None:
     listed = contract.listed()
     for _ in range(3):
         found = await listed.poll()
-    assert contract.verify.count((CREATOR, "service")) == 1
-    assert contract.verify.count((STRANGER, "service")) == 3, "it may be registered later"
+    assert contract.checked.count((CREATOR, "service")) == 1
+    assert contract.checked.count((STRANGER, "service")) == 3, "it may be registered later"
     assert [one.is_registered for one in found] == [True, True, False]
 
 

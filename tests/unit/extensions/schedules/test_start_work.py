@@ -74,9 +74,9 @@ class Contract:
     """What the contract knows, and who has called it."""
 
     schedules: list[Overview] = field(default_factory=lambda: [timed()])
-    emit_events: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
+    happen: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
     refusals: dict[Address, NotStarted] = field(default_factory=dict)
-    failure_rate: frozenset[object] = frozenset()
+    fails: frozenset[object] = frozenset()
     """Reads that never succeed: of a kind of schedules, or of the events for one."""
     starts_take_s: float = 0.0
     pays: bool = True
@@ -88,7 +88,7 @@ class Contract:
     """What people see in the end."""
 
     async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
-        self._maybe_fail(for_events)
+        self._answer(for_events)
         return tuple(one for one in self.schedules if one.is_for_events == for_events)
 
     async def read_overviews(
@@ -99,12 +99,12 @@ class Contract:
 
     async def scan_events(self, waiting: Sequence[EventSchedule], since: BlockNumber | None) -> EventScan:
         (one,) = waiting
-        self._maybe_fail(one.address)
+        self._answer(one.address)
         self.asked[one.address] += 1
-        return EventScan(BlockNumber(2_000), self.emit_events.get(one.address, ()))
+        return EventScan(BlockNumber(2_000), self.happen.get(one.address, ()))
 
-    def _maybe_fail(self, question: object) -> None:
-        if question in self.failure_rate:
+    def _answer(self, question: object) -> None:
+        if question in self.fails:
             raise ChainError(Reason.ENDPOINT_REFUSED, "out of gas")
 
     async def started_executions(
@@ -242,9 +242,7 @@ def test_what_is_due_later_or_cannot_be_paid_costs_no_request() -> None:
 def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(for_events_fails: bool) -> None:
     waits = for_events(numbered(1))
     contract = Contract(
-        [timed(), waits],
-        {waits.schedule: events(waits.schedule, 1)},
-        failure_rate=frozenset({for_events_fails}),
+        [timed(), waits], {waits.schedule: events(waits.schedule, 1)}, fails=frozenset({for_events_fails})
     )
     work(contract, ME, turn_s=0.0)
     assert [one.event is None for one in contract.started] == [for_events_fails]
@@ -255,7 +253,7 @@ def test_events_that_cannot_be_read_stop_no_other_schedule() -> None:
     ill = [for_events(numbered(1 + number), STRANGER, wei=9) for number in range(MAX_WATCHED - 1)]
     well = for_events(numbered(1_000), STRANGER)
     happen = {one.schedule: events(one.schedule, 1) for one in (*ill, well)}
-    contract = Contract([*ill, well], happen, failure_rate=frozenset(one.schedule for one in ill))
+    contract = Contract([*ill, well], happen, fails=frozenset(one.schedule for one in ill))
     work(contract, ME, turn_s=0.0)
     assert contract.started == list(happen[well.schedule])
 
