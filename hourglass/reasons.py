@@ -1133,6 +1133,30 @@ class Reason(Enum):
             "machine's clock."
 ),
     )
+    ADDRESS_FORBIDDEN = (
+        "address_forbidden", Fault.AUTHOR,
+        "The agent does not send requests to this URL.",
+        "The URL is malformed or not HTTPS, or its host has a private, loopback or other non-public address.",
+        "Use a public HTTPS server, or ask the operators to allow the host as a private host.",
+    )
+    BUNDLE_UNAVAILABLE = (
+        "bundle_unavailable", Fault.AUTHOR,
+        "Neither the bus nor a mirror returned the release's bundle.",
+        "The bus was wiped, newer bundles evicted this one, or the bus and the mirrors are unreachable.",
+        "Run `hourglass release publish` again from the same source, which uploads the bundle again.",
+    )
+    DOWNLOAD_INVALID = (
+        "download_invalid", Fault.AUTHOR,
+        "The bundle's download was rejected.",
+        "The stored or announced bundle is too large, is malformed, or does not match its digest.",
+        "Run `hourglass release publish` again, which replaces a corrupt copy on the bus. Check the mirrors' files.",
+    )
+    BUCKET_UNAVAILABLE = (
+        "bucket_unavailable", Fault.WORLD,
+        "The bus has no usable bucket for this creator's bundles.",
+        "The creator is not an author on this bus, the bus set-up predates releases, or the bucket is too small.",
+        "Ask the bus administrator to run `hourglass bus init` with `--author`, or publish to an HTTPS mirror.",
+    )
     BUS_FULL = (
         "bus_full", Fault.WORLD,
         "The bus has run out of storage.",
