@@ -13,6 +13,7 @@ HourglassError
 ├── WebhookError (ConnectionError)  an alert could not be delivered
 ├── HandlerError (RuntimeError)     a handler failed
 ├── ExecutionError (RuntimeError)   an execution failed or was cancelled
+├── ReleaseError                    a release cannot be built, opened or installed
 └── SignerError (RuntimeError)      the signer refuses or is unable to sign
 ```
 
@@ -110,6 +111,10 @@ class ExecutionError(HourglassError, RuntimeError):
 
     def __str__(self) -> str:
         return f"{self.detail} → {self.advice}"
+
+
+class ReleaseError(HourglassError):
+    """Raised when a release's bundle cannot be built or opened, or its dependencies cannot be installed."""
 
 
 class SignerError(HourglassError, RuntimeError):

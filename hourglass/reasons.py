@@ -1189,6 +1189,86 @@ class Reason(Enum):
         "Check `alerts.url` and `alerts.token_file`. Run `hourglass alerts test` to send a test alert.",
     )
 
+    # ── Release bundles ───────────────────────────────────────────────────────────────────────────────
+    BUNDLE_DIGEST_MISMATCH = (
+        "bundle_digest_mismatch", Fault.WORLD,
+        "The bundle does not match its digest.",
+        "The file is damaged, was replaced, or belongs to another release.",
+        "Check the digest, and fetch the bundle from another source.",
+    )
+    BUNDLE_TOO_LARGE = (
+        "bundle_too_large", Fault.AUTHOR,
+        "The bundle is too large.",
+        "Its size, file count or manifest exceeds a limit in docs/reference/bundles.md.",
+        "Omit files with `release.exclude` in hourglass.yaml, or move large data into a dependency.",
+    )
+    BUNDLE_CORRUPT = (
+        "bundle_corrupt", Fault.AUTHOR,
+        "The bundle is not a canonical archive.",
+        "The archive was truncated, or was written or repacked by another tool.",
+        "Build it with `hourglass release build`, and publish it unchanged.",
+    )
+    BUNDLE_UNSAFE_ENTRY = (
+        "bundle_unsafe_entry", Fault.AUTHOR,
+        "A file is not allowed in a bundle.",
+        "It is a link, a device or compiled code, or its path or source encoding is unsafe or ambiguous.",
+        "Rename or convert the file, or omit it with `release.exclude` in hourglass.yaml.",
+    )
+    BUNDLE_FORMAT_UNSUPPORTED = (
+        "bundle_format_unsupported", Fault.OPERATOR,
+        "The bundle has a newer format.",
+        "The author built it with a later version of Hourglass.",
+        "Upgrade Hourglass.",
+    )
+    BUNDLE_INCOMPLETE = (
+        "bundle_incomplete", Fault.AUTHOR,
+        "The bundle lacks code that its workflows need.",
+        "A workflow or a module that it imports is outside the project folder, or is omitted from the bundle.",
+        "Move the file into the project folder, and check `release.include` and `release.exclude` in hourglass.yaml.",
+    )
+    MANIFEST_INVALID = (
+        "manifest_invalid", Fault.AUTHOR,
+        "The bundle's manifest is invalid.",
+        "A workflow, host, secret or dependency is malformed or repeated, or there are too many of them.",
+        "Correct the entry, and build the bundle with `hourglass release build`.",
+    )
+    KEY_IN_BUNDLE = (
+        "key_in_bundle", Fault.AUTHOR,
+        "The bundle would publish a key.",
+        "A selected file has the name or the content of a private key, a keystore or a credentials file.",
+        "Move the file out of the project, or omit it with `release.exclude` in hourglass.yaml.",
+    )
+    REQUIREMENTS_NOT_LOCKED = (
+        "requirements_not_locked", Fault.AUTHOR,
+        "The project's dependencies are not locked by hash.",
+        "requirements.txt has an entry without an exact version and hashes, a URL, a path or an option.",
+        "Generate the file with `uv pip compile --universal --generate-hashes requirements.in -o requirements.txt`.",
+    )
+    INDEX_UNREACHABLE = (
+        "index_unreachable", Fault.OPERATOR,
+        "The release's dependencies could not be downloaded.",
+        "The package index is unreachable or too slow, or rejects the operator's credentials.",
+        "Check the package index in the agent's `releases` settings.",
+    )
+    WHEEL_UNAVAILABLE = (
+        "wheel_unavailable", Fault.AUTHOR,
+        "A dependency has no usable wheel.",
+        "The operator's index lacks the version, has only its source, or has no locked wheel for this platform.",
+        "Lock a version that has wheels for the operators' platforms, or ask the operator to add it to their index.",
+    )
+    WHEEL_INVALID = (
+        "wheel_invalid", Fault.AUTHOR,
+        "A dependency's wheel is corrupt or unsafe.",
+        "The wheel is not a valid zip archive, or has a link, a device or a path outside its folder.",
+        "Lock another version of the package.",
+    )
+    DEPENDENCIES_TOO_LARGE = (
+        "dependencies_too_large", Fault.AUTHOR,
+        "The release's dependencies are too large.",
+        "Their download size, unpacked size or file count exceeds the operator's limit.",
+        "Use fewer or smaller dependencies.",
+    )
+
     # ── Definitions, configuration, keys, commands ────────────────────────────────────────────────
     INVALID_DEFINITION = (
         "invalid_definition", Fault.AUTHOR,

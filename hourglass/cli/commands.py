@@ -42,6 +42,9 @@ SECTIONS = {
             "hourglass.cli.workflow.app:app",
             "Validate, draw, register, execute, trigger and cancel workflows.",
         ),
+        "release": Entry(
+            "hourglass.cli.release.app:app", "Build, publish and verify the code that operators run."
+        ),
         "schedule": Entry(
             "hourglass.cli.schedule.app:app", "Run workflows on a schedule or on events, and list past runs."
         ),

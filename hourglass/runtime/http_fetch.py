@@ -74,7 +74,7 @@ async def _fetch(request: Request, silence_s: float, most_s: float, any_status: 
                 data=request.data,
                 headers={**content_type, **request.headers},
                 allow_redirects=False,
-                proxy=_proxy_for(request.url) if request.use_proxy else None,
+                proxy=proxy_for(request.url) if request.use_proxy else None,
             ) as response,
         ):
             if not any_status and response.status // 100 != 2:
@@ -94,7 +94,7 @@ async def _fetch(request: Request, silence_s: float, most_s: float, any_status: 
         raise ConnectionError(type(error).__name__) from None
 
 
-def _proxy_for(url: str) -> str | None:
+def proxy_for(url: str) -> str | None:
     """Return the environment's proxy for the URL. aiohttp's `trust_env` would also send passwords from ~/.netrc."""
     from urllib.request import getproxies, proxy_bypass
 

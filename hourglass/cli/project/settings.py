@@ -13,6 +13,7 @@ from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.config.loading import check_settings, given_by_file
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, asked, project_folder
 from hourglass.project.trusted_files import require_own
+from hourglass.releases.config import ReleaseConfig
 from hourglass.secrets.files import decoded
 from hourglass.settings.types import StrictModel
 
@@ -35,6 +36,8 @@ class ProjectConfig(StrictModel):
     """Mock contracts for local networks, in the same format as `contracts` and deployed first. On other chains,
     addresses.json must give the addresses of the real contracts.
     """
+    release: ReleaseConfig = Field(default_factory=ReleaseConfig)
+    """The contents of the project's releases."""
 
     @property
     def all_contracts(self) -> dict[str, tuple[Any, ...]]:

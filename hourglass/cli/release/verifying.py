@@ -1,0 +1,50 @@
+"""Checks that a project's source builds a given digest."""
+
+import json
+from pathlib import Path
+
+import typer
+
+from hourglass.cli.common.output import Format, say
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.project.settings import load_project, require_project
+from hourglass.cli.release.building import build_project, bundle_fields
+from hourglass.releases.build import rebuild_bundle
+from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
+from hourglass.releases.diff import diff_bundles
+from hourglass.releases.limits import MAX_BUNDLE_BYTES
+
+
+def verify_project(digest: str, bundle_file: Path | None, output: Format) -> bool:
+    """Rebuild the current project, print the outcome, and return True if the digests match."""
+    expected, folder = parse_digest(digest), require_project()
+    published = None if bundle_file is None else _read_bundle(bundle_file, expected)
+    if published is None:
+        built = build_project(folder)
+    else:
+        built = rebuild_bundle(folder, published.manifest, load_project(folder).release)
+    matches = built.digest == expected
+    diff = None if matches or published is None else str(diff_bundles(built, published))
+    if output is Format.json:
+        outcome = {"matches": matches, "expected": f"0x{expected.hex()}", "diff": diff}
+        typer.echo(json.dumps(outcome | bundle_fields(built), indent=2))
+    elif matches:
+        say(f"✓ The source builds 0x{expected.hex()}.")
+    else:
+        if diff is not None:
+            typer.echo(f"Changes from the source to the published bundle:\n\n{diff}\n")
+        say(f"✗ The source builds 0x{built.digest.hex()}, not 0x{expected.hex()}.")
+        if diff is None:
+            say(
+                "Check out the published commit without untracked files, or pass --bundle to see the differences."
+            )
+    return matches
+
+
+def _read_bundle(file: Path, digest: bytes) -> Bundle:
+    try:
+        with file.open("rb") as stream:
+            data = stream.read(MAX_BUNDLE_BYTES + 1)
+    except OSError as error:
+        raise invalid_config(f"Cannot read {file}: {error.strerror}.") from error
+    return open_bundle(data, digest)

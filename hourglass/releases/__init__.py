@@ -1,0 +1,1 @@
+"""Release bundles: their format, and building, validating, comparing and installing them."""

@@ -1,0 +1,99 @@
+"""Builds a project's bundle."""
+
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from hourglass.errors import ConfigError, ReleaseError
+from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
+from hourglass.releases.bundle import Bundle, pack_bundle
+from hourglass.releases.config import ReleaseConfig
+from hourglass.releases.manifest import Dependency, Manifest, WorkflowEntry
+from hourglass.releases.requirements import parse_requirements
+from hourglass.releases.selection import read_project, read_requirements
+from hourglass.releases.text import escaped, quoted
+
+
+def build_bundle(
+    folder: Path, specs: Sequence[str] = ("workflow.py",), config: ReleaseConfig | None = None
+) -> Bundle:
+    """Build a project's bundle. This imports the workflows, to read their names, hosts and secrets.
+
+    Args:
+        folder: The project folder.
+        specs: The workflows as FILE.py, FILE.py:NAME or MODULE:NAME, absolute or relative to the folder.
+        config: Changes to the default selection of files.
+
+    Returns:
+        The bundle, which is the same on every machine for the same files.
+
+    Raises:
+        ReleaseError: The project breaks a rule of the format, contains a key, or has unlocked dependencies.
+        ConfigError: A file cannot be read, or a workflow does not load.
+        DefinitionError: A workflow is invalid.
+    """
+    root = folder.resolve()
+    files, dependencies = _read(root, config)
+    modules_before = set(sys.modules)
+    relative_specs = {_relative_spec(root, spec, files) for spec in specs}
+    workflows = {spec: load_workflow(str(root / spec)) for spec in sorted(relative_specs)}
+    _check_imports(root, set(sys.modules) - modules_before, files)
+    manifest = Manifest(
+        tuple(sorted(WorkflowEntry(workflow.name, spec) for spec, workflow in workflows.items())),
+        tuple(sorted({host for workflow in workflows.values() for host in getattr(workflow, "hosts", ())})),
+        tuple(sorted({name for workflow in workflows.values() for name in getattr(workflow, "secrets", ())})),
+        dependencies,
+    )
+    return pack_bundle(manifest, files)
+
+
+def rebuild_bundle(folder: Path, declared: Manifest, config: ReleaseConfig | None = None) -> Bundle:
+    """Build a project's bundle without running its code, taking workflows, hosts and secrets from `declared`.
+
+    Raises ReleaseError or ConfigError, as `build_bundle` does.
+    """
+    files, dependencies = _read(folder, config)
+    return pack_bundle(replace(declared, dependencies=dependencies), files)
+
+
+def _read(folder: Path, config: ReleaseConfig | None) -> tuple[dict[str, bytes], tuple[Dependency, ...]]:
+    try:
+        return read_project(folder, config or ReleaseConfig()), parse_requirements(read_requirements(folder))
+    except OSError as error:
+        raise ConfigError(
+            Reason.INVALID_CONFIG, f"Cannot read {escaped(str(error.filename))}: {error.strerror}."
+        ) from error
+
+
+def _relative_spec(root: Path, spec: str, files: Mapping[str, bytes]) -> str:
+    location, colon, name = spec.rpartition(":") if not spec.endswith(".py") else (spec, "", "")
+    if not location.endswith(".py"):
+        location = f"{location.replace('.', '/')}.py"
+    file = (root / location).resolve()
+    if not file.is_relative_to(root) or (path := file.relative_to(root).as_posix()) not in files:
+        raise ReleaseError(
+            Reason.BUNDLE_INCOMPLETE, f"The workflow {quoted(spec)} is not among the project's bundled files."
+        )
+    return path + colon + name
+
+
+def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:
+    """Refuse a bundle that lacks a project module which the workflows have just imported."""
+    installed = (
+        Path(sys.prefix).resolve(),
+        Path(sys.base_prefix).resolve(),
+        Path(__file__).resolve().parents[1],
+    )
+    for name in sorted(modules):
+        source = getattr(sys.modules[name], "__dict__", {}).get("__file__")
+        if not isinstance(source, str) or not (file := Path(source).resolve()).is_relative_to(root):
+            continue
+        is_installed = "site-packages" in file.parts or any(
+            file.is_relative_to(prefix) for prefix in installed if prefix.is_relative_to(root)
+        )
+        if not is_installed and (path := file.relative_to(root).as_posix()) not in files:
+            raise ReleaseError(
+                Reason.BUNDLE_INCOMPLETE, f"The workflows import {quoted(path)}, which the bundle omits."
+            )

@@ -1,0 +1,185 @@
+"""Installs a release's locked dependencies from wheels.
+
+No installer runs: the agent's image has no pip, and pip bounds neither downloads nor unpacked size. The lock file is
+complete, so there is nothing to resolve.
+"""
+
+import asyncio
+import hashlib
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import aiohttp
+from packaging.markers import Marker
+
+from hourglass.errors import ReleaseError
+from hourglass.reasons import Reason
+from hourglass.releases.limits import MIB
+from hourglass.releases.manifest import Dependency
+from hourglass.releases.staging import Staging
+from hourglass.releases.wheel_index import IndexFile, SimpleIndex, WheelFolder, WheelSource, usable_wheels
+from hourglass.releases.wheels import WheelExtractor
+
+T = TypeVar("T")
+
+SILENCE_S = 30.0
+"""The timeout for connecting to the index, and for each read."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstallLimits:
+    """The limits for all dependencies of one release together."""
+
+    timeout_s: float = 600.0
+    download_bytes: int = 256 * MIB
+    unpacked_bytes: int = 1024 * MIB
+    files: int = 50_000
+
+
+async def install_dependencies(
+    dependencies: Sequence[Dependency],
+    folder: Path,
+    index: str | Path | None,
+    limits: InstallLimits | None = None,
+    on_progress: Callable[[Dependency], None] = lambda _: None,
+) -> None:
+    """Install dependencies into a new folder, without running any of their code.
+
+    The folder appears atomically. A failure or cancellation leaves nothing behind. Put the folder on the handler
+    process's import path only after that process is confined.
+
+    Args:
+        dependencies: The manifest's dependencies. Those whose marker excludes this interpreter are skipped.
+        folder: The destination, which must be missing or empty.
+        index: The operator's index: the HTTP(S) URL of a Simple Repository API, or a folder of wheels. With None, only
+            a release without dependencies can be installed.
+        limits: The limits on time, size and file count.
+        on_progress: Called before each dependency is downloaded.
+
+    Raises:
+        ReleaseError: INDEX_UNREACHABLE, which includes the timeout and is worth a retry. WHEEL_UNAVAILABLE,
+            WHEEL_INVALID, DEPENDENCIES_TOO_LARGE or MANIFEST_INVALID.
+        OSError: The folder is not empty, or cannot be written.
+    """
+    limits = limits or InstallLimits()
+    needed = _for_this_interpreter(dependencies)
+    if needed and index is None:
+        raise ReleaseError(
+            Reason.WHEEL_UNAVAILABLE, f"The release needs {needed[0]}, but no index is configured."
+        )
+    installation = _Installation(Staging(folder), limits)
+    timeout = aiohttp.ClientTimeout(total=None, sock_connect=SILENCE_S, sock_read=SILENCE_S)
+    deadline = asyncio.timeout(limits.timeout_s)
+    try:
+        async with deadline, aiohttp.ClientSession(timeout=timeout) as session:
+            for dependency in needed:
+                on_progress(dependency)
+                await installation.add(dependency, _source(index or "", session))
+            await installation.flush()
+        installation.staging.commit()
+    except TimeoutError:
+        if not deadline.expired():
+            raise
+        raise ReleaseError(
+            Reason.INDEX_UNREACHABLE, f"The installation did not finish within {limits.timeout_s:g} s."
+        ) from None
+    finally:
+        await installation.in_thread(installation.staging.discard)
+
+
+def _source(index: str | Path, session: aiohttp.ClientSession) -> WheelSource:
+    if isinstance(index, str) and index.startswith(("http://", "https://")):
+        return SimpleIndex(session, index)
+    return WheelFolder(Path(index))
+
+
+def _for_this_interpreter(dependencies: Sequence[Dependency]) -> list[Dependency]:
+    needed: dict[str, Dependency] = {}
+    for dependency in dependencies:
+        try:
+            if dependency.marker and not Marker(dependency.marker).evaluate():
+                continue
+        except (ValueError, KeyError, RecursionError):
+            raise ReleaseError(Reason.MANIFEST_INVALID, f"The marker of {dependency} is invalid.") from None
+        earlier = needed.setdefault(dependency.name, dependency)
+        if earlier.version != dependency.version:
+            raise ReleaseError(
+                Reason.MANIFEST_INVALID, f"Both {earlier} and {dependency} apply on this machine."
+            )
+    return list(needed.values())
+
+
+class _AbortedError(Exception):
+    """Ends a worker thread after its task was cancelled."""
+
+
+class _Installation:
+    """One installation in progress, with its remaining budget."""
+
+    def __init__(self, staging: Staging, limits: InstallLimits) -> None:
+        self.staging, self._limits = staging, limits
+        self._downloaded = 0
+        self._aborted = threading.Event()
+        self._wheel = staging.scratch / "download.whl"
+        self._extractor = WheelExtractor(
+            staging.content, limits.unpacked_bytes, limits.files, self._checkpoint
+        )
+
+    async def add(self, dependency: Dependency, source: WheelSource) -> None:
+        """Download and extract the best wheel that has a locked hash."""
+        try:
+            candidates = await asyncio.to_thread(usable_wheels, dependency, await source.files(dependency))
+            for file in candidates:
+                if await self._download(source, file) in dependency.hashes:
+                    await self.in_thread(lambda: self._extractor.extract(self._wheel))
+                    return
+            raise ReleaseError(
+                Reason.WHEEL_UNAVAILABLE,
+                "The downloaded wheel does not have a locked hash."
+                if candidates
+                else "The index has no wheel with a locked hash for this Python version and platform.",
+            )
+        except ReleaseError as error:
+            raise ReleaseError(
+                error.reason, f"{dependency.name}=={dependency.version}: {error.detail}"
+            ) from None
+
+    async def flush(self) -> None:
+        """Write the installed files to disk."""
+        await self.in_thread(lambda: self.staging.flush(self._checkpoint))
+
+    async def in_thread(self, work: Callable[[], T]) -> T:
+        """Run blocking work. On cancellation, stop it and wait, so that it cannot write after the cleanup."""
+        future = asyncio.get_running_loop().run_in_executor(None, work)
+        try:
+            return await asyncio.shield(future)
+        except asyncio.CancelledError:
+            self._aborted.set()
+            with suppress(Exception):
+                await asyncio.shield(future)
+            raise
+
+    async def _download(self, source: WheelSource, file: IndexFile) -> str:
+        """Save the file, and return its SHA-256."""
+        sha256 = hashlib.sha256()
+        with self._wheel.open("wb") as output:
+            async with aclosing(source.read(file)) as chunks:
+                async for chunk in chunks:
+                    self._downloaded += len(chunk)
+                    if self._downloaded > self._limits.download_bytes:
+                        raise ReleaseError(
+                            Reason.DEPENDENCIES_TOO_LARGE,
+                            f"The downloads exceed {self._limits.download_bytes:,} bytes.",
+                        )
+                    sha256.update(chunk)
+                    await self.in_thread(partial(output.write, chunk))
+        return sha256.hexdigest()
+
+    def _checkpoint(self) -> None:
+        if self._aborted.is_set():
+            raise _AbortedError

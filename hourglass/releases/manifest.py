@@ -1,0 +1,166 @@
+"""A bundle's manifest: its workflows, the permissions they request, and their locked dependencies.
+
+The constructors validate every field, so an instance is safe to print and to use in paths and URLs.
+"""
+
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from hourglass.errors import ReleaseError
+from hourglass.reasons import Reason
+from hourglass.releases import limits
+from hourglass.releases.paths import check_path
+from hourglass.releases.text import quoted
+
+FORMAT = 1
+MANIFEST_PATH = "hourglass-release.json"
+
+_SPEC = re.compile(r"[^:]+\.py(:[A-Za-z_][A-Za-z0-9_]{0,99})?")
+_WORKFLOW_NAME = re.compile(
+    r"[^\x00-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ud800-\udfff]{1,256}"
+)
+_HOST = re.compile(r"[a-z0-9*\[][a-z0-9._:\]-]{0,260}")
+_SECRET = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
+_PACKAGE = re.compile(r"(?=.{1,100}$)[a-z0-9]+(-[a-z0-9]+)*")
+"""A normalized project name (PEP 503)."""
+_VERSION = re.compile(
+    r"(?=.{1,64}$)([0-9]+!)?[0-9]+(\.[0-9]+)*((a|b|rc)[0-9]+)?(\.post[0-9]+)?(\.dev[0-9]+)?"
+    r"(\+[a-z0-9]+(\.[a-z0-9]+)*)?"
+)
+"""A version in the normal form of PEP 440."""
+_SHA256 = re.compile(r"[0-9a-f]{64}")
+_MARKER = re.compile(rf"""[A-Za-z0-9_ .,*+'"()<>=!~-]{{0,{limits.MAX_MARKER_LENGTH}}}""")
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class WorkflowEntry:
+    """A workflow in a bundle."""
+
+    name: str
+    """The name under which the workflow is registered."""
+    spec: str
+    """FILE.py or FILE.py:NAME, relative to the bundle's root."""
+
+    def __post_init__(self) -> None:
+        _check("workflow name", self.name, _WORKFLOW_NAME)
+        _check("workflow file", self.spec, _SPEC)
+        check_path(self.path)
+
+    @property
+    def path(self) -> str:
+        """The file that defines the workflow."""
+        return self.spec.partition(":")[0]
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Dependency:
+    """A Python package, pinned to one version and to the hashes of its files."""
+
+    name: str
+    version: str
+    hashes: tuple[str, ...]
+    """The SHA-256 of each acceptable file, in hex and sorted."""
+    marker: str = ""
+    """The environment marker (PEP 508) under which the package is installed. Empty means always."""
+
+    def __post_init__(self) -> None:
+        _check("package name", self.name, _PACKAGE)
+        _check(f"version of {self.name}", self.version, _VERSION)
+        _check(f"marker of {self.name}", self.marker, _MARKER)
+        for sha256 in self.hashes:
+            _check(f"SHA-256 of {self.name}", sha256, _SHA256)
+        _check_list(f"hashes of {self.name}", self.hashes, limits.MAX_HASHES, minimum=1)
+
+    def __str__(self) -> str:
+        return f"{self.name}=={self.version}" + (f" ; {self.marker}" if self.marker else "")
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """The description of a release. Every list is sorted and has no duplicates."""
+
+    workflows: tuple[WorkflowEntry, ...]
+    hosts: tuple[str, ...] = ()
+    """The hosts that handlers may reach through `ctx.http`."""
+    secrets: tuple[str, ...] = ()
+    """The names of the secrets that operators must supply."""
+    dependencies: tuple[Dependency, ...] = ()
+
+    def __post_init__(self) -> None:
+        for host in self.hosts:
+            _check("host", host, _HOST)
+        for secret in self.secrets:
+            _check("secret name", secret, _SECRET)
+        _check_list("workflows", self.names, limits.MAX_WORKFLOWS, minimum=1)
+        _check_list("hosts", self.hosts, limits.MAX_HOSTS)
+        _check_list("secrets", self.secrets, limits.MAX_SECRETS)
+        pins = [(dependency.name, dependency.marker) for dependency in self.dependencies]
+        _check_list("dependencies", pins, limits.MAX_DEPENDENCIES)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The workflows' names."""
+        return tuple(workflow.name for workflow in self.workflows)
+
+    def specs(self, folder: Path) -> tuple[str, ...]:
+        """Return the workflow specs for a bundle that is unpacked in `folder`."""
+        return tuple(str(folder / workflow.spec) for workflow in self.workflows)
+
+    def encode(self) -> bytes:
+        """Return the canonical JSON: ASCII, with sorted keys and no whitespace."""
+        return json.dumps({"format": FORMAT, **asdict(self)}, sort_keys=True, separators=(",", ":")).encode()
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Manifest":
+        """Parse an untrusted manifest. Raises ReleaseError unless `encode` returns exactly these bytes."""
+        if len(data) > limits.MAX_MANIFEST_BYTES:
+            raise ReleaseError(
+                Reason.BUNDLE_TOO_LARGE,
+                f"The manifest has {len(data):,} bytes, and the limit is {limits.MAX_MANIFEST_BYTES:,}.",
+            )
+        try:
+            fields = json.loads(data.decode("ascii"))
+            if type(fields["format"]) is int and fields["format"] > FORMAT:
+                raise ReleaseError(
+                    Reason.BUNDLE_FORMAT_UNSUPPORTED,
+                    f"The bundle has format {quoted(fields['format'])}, and this program reads format {FORMAT}.",
+                )
+            manifest = cls(
+                tuple(WorkflowEntry(**entry) for entry in fields["workflows"]),
+                tuple(fields["hosts"]),
+                tuple(fields["secrets"]),
+                tuple(
+                    Dependency(**{**entry, "hashes": tuple(entry["hashes"])})
+                    for entry in fields["dependencies"]
+                ),
+            )
+        except (ValueError, TypeError, KeyError, RecursionError):
+            raise _invalid("It is not a JSON object with the documented fields.") from None
+        if manifest.encode() != data:
+            raise _invalid("It has unknown fields, or is not canonical JSON.")
+        return manifest
+
+
+def _check(label: str, value: object, pattern: re.Pattern[str]) -> None:
+    if not isinstance(value, str):
+        raise _invalid(f"The {label} must be a string, not {type(value).__name__}.")
+    if not pattern.fullmatch(value):
+        raise _invalid(f"{quoted(value)} is not a valid {label}.")
+
+
+def _check_list(label: str, values: Sequence[Any], maximum: int, minimum: int = 0) -> None:
+    if not minimum <= len(values) <= maximum:
+        raise _invalid(f"There are {len(values)} {label}, but there must be {minimum} to {maximum}.")
+    for earlier, later in pairwise(values):
+        if earlier >= later:
+            problem = "occurs twice" if earlier == later else "is out of order"
+            raise _invalid(f"{quoted(later)} {problem} in the {label}.")
+
+
+def _invalid(detail: str) -> ReleaseError:
+    return ReleaseError(Reason.MANIFEST_INVALID, detail)

@@ -1,0 +1,172 @@
+"""Selects and reads the project files that go into a bundle.
+
+The result depends only on the files' paths and contents. Git's ignore rules are not used, because some of them are
+local to a machine.
+"""
+
+import os
+import re
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+
+from hourglass.errors import ReleaseError
+from hourglass.project.contract_addresses import ADDRESSES, PROJECT
+from hourglass.reasons import Reason
+from hourglass.releases.archive import entry_size
+from hourglass.releases.config import ReleaseConfig
+from hourglass.releases.key_detection import KEY_FILES, key_in
+from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES
+from hourglass.releases.paths import check_path
+from hourglass.releases.patterns import Patterns
+from hourglass.releases.requirements import REQUIREMENTS
+from hourglass.releases.text import quoted
+
+ALWAYS_INCLUDED = (PROJECT, ADDRESSES)
+"""`contract_address` reads these at run time."""
+ALWAYS_OMITTED = (".git", ".hourglass", "__pycache__", "*.pyc", "*.pyo", ".DS_Store", "Thumbs.db")
+OMITTED_BY_DEFAULT = (
+    *(".*", "*~", "*.swp", "*.orig", "*.bak", "*.log", "*.tar", "*.bundle"),
+    *("/venv/", "node_modules/", "*.egg-info/", "/build/", "/dist/", "/htmlcov/"),
+    *("tests/", "/test/", "test_*.py", "*_test.py", "conftest.py", "/story.py"),
+    *("*.sol", "/out/", "/cache/", "/broadcast/", "/foundry.toml", "/foundry.lock", "/remappings.txt"),
+    *(
+        "/readme*",
+        "/changelog*",
+        "/docs/",
+        "/pyproject.toml",
+        "/uv.lock",
+        "/requirements*.in",
+        "/requirements*.txt",
+    ),
+    *("keys/", "keystores/", "secrets/", "*.pem", *KEY_FILES),
+    *("network*.yaml", "network*.yml", "agent.yaml", "aggregator.yaml", "signer.yaml"),
+)
+"""Matched against paths in lower case."""
+FOREIGN_FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "foundry.toml")
+"""A subfolder with one of these is a Python environment or a Solidity library, whatever its name."""
+NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
+"""Formats in which CRLF and LF mean the same. Git may check them out with either."""
+
+_ALWAYS_OMITTED, _OMITTED_BY_DEFAULT = Patterns(ALWAYS_OMITTED), Patterns(OMITTED_BY_DEFAULT)
+
+
+def read_project(folder: Path, config: ReleaseConfig) -> dict[str, bytes]:
+    """Return the contents of the selected files by path. Raises ReleaseError or OSError."""
+    root = folder.resolve()
+    walk = _walk(root, "", Patterns(config.include), Patterns(config.exclude), is_selected=True)
+    paths = list(islice(walk, MAX_FILES + 1))
+    if len(paths) > MAX_FILES:
+        raise ReleaseError(
+            Reason.BUNDLE_TOO_LARGE, f"It has more than {MAX_FILES:,} files, reached at {quoted(paths[-1])}."
+        )
+    files, total = {}, 0
+    for path in paths:
+        check_path(path)
+        _check_link(root, path, paths)
+        files[path] = _normalized(path, _read(root, path))
+        total += entry_size(len(files[path]))
+        if total > MAX_BUNDLE_BYTES:
+            largest = max(files, key=lambda name: len(files[name]))
+            raise ReleaseError(
+                Reason.BUNDLE_TOO_LARGE,
+                f"It exceeds {MAX_BUNDLE_BYTES:,} bytes. The largest file so far is {quoted(largest)}.",
+            )
+        if kind := key_in(path, files[path]):
+            raise ReleaseError(Reason.KEY_IN_BUNDLE, f"{quoted(path)} looks like {kind}.")
+    return files
+
+
+def would_select(file: Path, config: ReleaseConfig) -> bool:
+    """Return True if the patterns select a file at this relative path, which need not exist."""
+    include, exclude, is_selected = Patterns(config.include), Patterns(config.exclude), True
+    for step in (*reversed(file.parents[:-1]), file):
+        path, is_folder = step.as_posix(), step != file
+        if _ALWAYS_OMITTED.matches(path, is_folder) or exclude.matches(path, is_folder):
+            return False
+        is_omitted = _OMITTED_BY_DEFAULT.matches(path.lower(), is_folder)
+        is_selected = include.matches(path, is_folder) or (is_selected and not is_omitted)
+    return is_selected or file.as_posix() in ALWAYS_INCLUDED
+
+
+def read_requirements(folder: Path) -> bytes:
+    """Return the content of the project's lock file, which is empty if there is none."""
+    root = folder.resolve()
+    if not os.path.lexists(root / REQUIREMENTS):
+        return b""
+    _link_target(root, REQUIREMENTS)
+    return _read(root, REQUIREMENTS)
+
+
+def _walk(root: Path, prefix: str, include: Patterns, exclude: Patterns, is_selected: bool) -> Iterator[str]:
+    """Yield the selected paths in a folder. In an omitted folder, only `include` selects anything."""
+    for name in sorted(os.listdir(root / prefix)):
+        path, entry = prefix + name, root / prefix / name
+        is_folder = entry.is_dir()
+        if path in ALWAYS_INCLUDED:
+            yield path
+            continue
+        if _ALWAYS_OMITTED.matches(path, is_folder) or exclude.matches(path, is_folder):
+            continue
+        is_wanted = include.matches(path, is_folder) or (
+            is_selected and not _is_omitted(entry, path, is_folder)
+        )
+        if not is_wanted and not (is_folder and include.reaches_into(path)):
+            continue
+        if is_folder and not entry.is_symlink():
+            yield from _walk(root, f"{path}/", include, exclude, is_wanted)
+        else:
+            yield path
+
+
+def _is_omitted(entry: Path, path: str, is_folder: bool) -> bool:
+    if _OMITTED_BY_DEFAULT.matches(path.lower(), is_folder):
+        return True
+    if is_folder:
+        return any((entry / marker).exists() for marker in FOREIGN_FOLDER_MARKERS)
+    return entry.suffix in (".yaml", ".yml") and entry.is_file() and _is_network_file(entry)
+
+
+def _is_network_file(file: Path) -> bool:
+    """Recognize network and node settings under any name. Their RPC URLs often contain an API key."""
+    with file.open("rb") as stream:
+        text = stream.read(MAX_BUNDLE_BYTES).removeprefix(b"\xef\xbb\xbf")
+    return b"rpc_url" in text and re.search(rb"(?m)^chain:", text) is not None
+
+
+def _link_target(root: Path, path: str) -> str:
+    target = Path(os.path.realpath(root / path))
+    if not target.is_relative_to(root):
+        raise ReleaseError(
+            Reason.BUNDLE_UNSAFE_ENTRY, f"{quoted(path)} is a symbolic link that leaves the project."
+        )
+    return target.relative_to(root).as_posix()
+
+
+def _check_link(root: Path, path: str, selected: list[str]) -> None:
+    """Allow a link only to a file that is published anyway, so that it cannot expose an omitted one."""
+    if (root / path).is_symlink() and (target := _link_target(root, path)) not in selected:
+        raise ReleaseError(
+            Reason.BUNDLE_UNSAFE_ENTRY,
+            f"{quoted(path)} is a symbolic link to {quoted(target)}, which is not a file in the bundle.",
+        )
+
+
+def _read(root: Path, path: str) -> bytes:
+    if not (root / path).is_file():
+        raise ReleaseError(Reason.BUNDLE_UNSAFE_ENTRY, f"{quoted(path)} is not a regular file.")
+    with (root / path).open("rb") as stream:
+        # CRLF line endings can double the size of a file that fits.
+        content = stream.read(2 * MAX_BUNDLE_BYTES + 1)
+    if len(content) > 2 * MAX_BUNDLE_BYTES:
+        raise ReleaseError(
+            Reason.BUNDLE_TOO_LARGE, f"{quoted(path)} alone exceeds {MAX_BUNDLE_BYTES:,} bytes."
+        )
+    return content
+
+
+def _normalized(path: str, content: bytes) -> bytes:
+    # A NUL byte indicates UTF-16 or binary data, which Git does not convert either.
+    if not path.lower().endswith(NORMALIZED_SUFFIXES) or b"\0" in content:
+        return content
+    return content.replace(b"\r\n", b"\n")

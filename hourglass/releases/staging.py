@@ -1,0 +1,58 @@
+"""Creates a folder atomically, so that it is either complete or absent, even after a power failure."""
+
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+STAGING_PREFIX = ".staging-"
+"""The prefix of incomplete folders. A killed process leaves one next to the destination, and it may be deleted."""
+
+
+class Staging:
+    """A temporary folder next to `destination`, which `commit` renames."""
+
+    def __init__(self, destination: Path) -> None:
+        destination.parent.mkdir(parents=True, exist_ok=True)
+        self._destination = destination
+        self.scratch = Path(tempfile.mkdtemp(prefix=STAGING_PREFIX, dir=destination.parent))
+        """Holds `content`, and any files that are not part of the result."""
+        self.content = self.scratch / "content"
+        self.content.mkdir()
+
+    def flush(self, checkpoint: Callable[[], None] = lambda: None) -> None:
+        """Write the content to disk. `checkpoint` runs before each file, and may raise to abort."""
+        for folder, _, names in os.walk(self.content):
+            for name in (*names, "."):
+                checkpoint()
+                _fsync(Path(folder, name))
+
+    def commit(self) -> None:
+        """Move the content to the destination. Raises OSError if the destination is not empty."""
+        self.content.rename(self._destination)
+
+    def discard(self) -> None:
+        """Delete whatever was not committed."""
+        shutil.rmtree(self.scratch, ignore_errors=True)
+
+
+@contextmanager
+def staged(destination: Path) -> Iterator[Path]:
+    """Yield an empty folder that becomes `destination` if the block succeeds."""
+    staging = Staging(destination)
+    try:
+        yield staging.content
+        staging.flush()
+        staging.commit()
+    finally:
+        staging.discard()
+
+
+def _fsync(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

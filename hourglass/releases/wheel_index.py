@@ -1,0 +1,167 @@
+"""Finds and downloads a dependency's wheel from the operator's package index or wheel folder."""
+
+import asyncio
+import json
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from functools import cache
+from html.parser import HTMLParser
+from pathlib import Path
+from typing import Protocol
+from urllib.parse import unquote, urldefrag, urljoin, urlsplit
+
+import aiohttp
+from packaging.tags import Tag, sys_tags
+from packaging.utils import parse_wheel_filename
+from packaging.version import Version
+from yarl import URL
+
+from hourglass.errors import ReleaseError
+from hourglass.reasons import Reason
+from hourglass.releases.limits import MIB
+from hourglass.releases.manifest import Dependency
+from hourglass.runtime.http_fetch import proxy_for
+
+MAX_PAGE_BYTES = 32 * MIB
+CHUNK_BYTES = 256 * 1024
+SIMPLE_JSON = "application/vnd.pypi.simple.v1+json"
+
+
+@dataclass(frozen=True, slots=True)
+class IndexFile:
+    """A file that an index lists."""
+
+    name: str
+    location: str = field(repr=False)
+    sha256: str = ""
+    """The hash that the index claims, if any. It only saves pointless downloads."""
+
+
+class WheelSource(Protocol):
+    """A place that has wheels."""
+
+    async def files(self, dependency: Dependency) -> list[IndexFile]:
+        """List candidates for the dependency. The list may include files of other packages and versions."""
+
+    def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
+        """Yield the file's content in chunks."""
+
+
+def usable_wheels(dependency: Dependency, files: Iterable[IndexFile]) -> list[IndexFile]:
+    """Return the dependency's wheels that this interpreter supports and the lock may allow, best first."""
+    ranks, version, ranked = _tag_ranks(), Version(dependency.version), []
+    for file in files:
+        if file.sha256 and file.sha256 not in dependency.hashes:
+            continue
+        try:
+            name, file_version, _, tags = parse_wheel_filename(file.name)
+        except ValueError:
+            continue
+        supported = [ranks[tag] for tag in tags if tag in ranks]
+        if name == dependency.name and file_version == version and supported:
+            ranked.append((min(supported), file.name, file))
+    return [file for *_, file in sorted(ranked, key=lambda entry: entry[:2])]
+
+
+@cache
+def _tag_ranks() -> dict[Tag, int]:
+    return {tag: rank for rank, tag in reversed(list(enumerate(sys_tags())))}
+
+
+class WheelFolder:
+    """A local folder of wheels, as `pip download` fills it."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    async def files(self, dependency: Dependency) -> list[IndexFile]:
+        """List the folder. Raises ReleaseError(INDEX_UNREACHABLE)."""
+        try:
+            names = await asyncio.to_thread(os.listdir, self._folder)
+        except OSError as error:
+            raise ReleaseError(Reason.INDEX_UNREACHABLE, f"{self._folder}: {error.strerror}.") from None
+        return [IndexFile(name, str(self._folder / name)) for name in names]
+
+    async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
+        """Yield the file's content in chunks."""
+        with Path(file.location).open("rb") as stream:  # noqa: ASYNC230 - only the reads take time
+            while chunk := await asyncio.to_thread(stream.read, CHUNK_BYTES):
+                yield chunk
+
+
+class SimpleIndex:
+    """An index with the Simple Repository API, in its HTML (PEP 503) or JSON (PEP 691) form.
+
+    Credentials in the URL are sent only to the index's own origin, and never appear in errors.
+    """
+
+    def __init__(self, session: aiohttp.ClientSession, url: str) -> None:
+        self._session, self._url = session, URL(url)
+
+    async def files(self, dependency: Dependency) -> list[IndexFile]:
+        """Read the package's page. Raises ReleaseError."""
+        async with self._get(self._url / dependency.name / "", f"{SIMPLE_JSON}, text/html;q=0.5") as response:
+            page = bytearray()
+            async for chunk in response.content.iter_chunked(CHUNK_BYTES):
+                page += chunk
+                if len(page) > MAX_PAGE_BYTES:
+                    raise ReleaseError(
+                        Reason.DEPENDENCIES_TOO_LARGE,
+                        f"The index page of {dependency.name} exceeds {MAX_PAGE_BYTES:,} bytes.",
+                    )
+            parse = _json_files if response.content_type == SIMPLE_JSON else _html_files
+            return await asyncio.to_thread(parse, page.decode(errors="replace"), str(response.url))
+
+    async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
+        """Yield the file's content in chunks. Raises ReleaseError."""
+        async with self._get(file.location, "*/*") as response:
+            async for chunk in response.content.iter_chunked(CHUNK_BYTES):
+                yield chunk
+
+    @asynccontextmanager
+    async def _get(self, location: URL | str, accept: str) -> AsyncIterator[aiohttp.ClientResponse]:
+        try:
+            url = URL(location)
+            if url.origin() == self._url.origin():
+                url = url.with_user(self._url.user).with_password(self._url.password)
+            async with self._session.get(
+                url, headers={"Accept": accept}, proxy=proxy_for(str(url))
+            ) as response:
+                if response.status != 200:
+                    reason = Reason.WHEEL_UNAVAILABLE if response.status == 404 else Reason.INDEX_UNREACHABLE
+                    raise ReleaseError(reason, f"{self._url.host} responded with HTTP {response.status}.")
+                yield response
+        except (aiohttp.ClientError, TimeoutError, ValueError) as error:
+            # Report only the error type: the message may contain the URL with its credentials.
+            raise ReleaseError(
+                Reason.INDEX_UNREACHABLE, f"{self._url.host}: {type(error).__name__}."
+            ) from None
+
+
+def _json_files(page: str, base: str) -> list[IndexFile]:
+    try:
+        return [
+            IndexFile(
+                str(file["filename"]), urljoin(base, file["url"]), file["hashes"].get("sha256", "").lower()
+            )
+            for file in json.loads(page)["files"]
+        ]
+    except (KeyError, TypeError, AttributeError, RecursionError) as error:
+        raise ValueError("invalid index page") from error
+
+
+def _html_files(page: str, base: str) -> list[IndexFile]:
+    files = []
+
+    class Links(HTMLParser):
+        def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+            if tag == "a" and (link := dict(attrs).get("href")):
+                url, fragment = urldefrag(urljoin(base, link))
+                algorithm, _, value = fragment.partition("=")
+                name = unquote(urlsplit(url).path.rpartition("/")[2])
+                files.append(IndexFile(name, url, value.lower() if algorithm == "sha256" else ""))
+
+    Links().feed(page)
+    return files
