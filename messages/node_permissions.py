@@ -4,6 +4,7 @@ An agent publishes only under its operator's address and operator sets, and rece
 operators' responses, which it could otherwise copy to earn fees without doing the work.
 """
 
+from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, Bucket
 from hourglass.bus.permissions import Access
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import (
@@ -42,6 +43,16 @@ def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, .
         creates=STREAM_NAMES,
         deletes=tuple(stream.name for stream in STREAMS if stream.in_memory),
     )
+
+
+def author_name(creator: Address) -> str:
+    """Return an author's name among the members of a secured bus."""
+    return f"author-{creator.hex()}"
+
+
+def author_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYTES) -> Access:
+    """Return an author's access: upload bundles to the creator's bucket, and read which releases agents have ready."""
+    return Access(lists=(PHASES.name,), inspects=(PHASES.name,), bucket=Bucket(creator, bucket_bytes))
 
 
 def observer_access() -> Access:

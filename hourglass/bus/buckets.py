@@ -8,7 +8,9 @@ from base64 import urlsafe_b64encode
 from dataclasses import dataclass
 
 MIB = 1024 * 1024
-DEFAULT_BUCKET_BYTES = 256 * MIB
+DEFAULT_BUCKET_BYTES = 128 * MIB
+BUCKET_REPLICAS = 3
+"""The number of copies of a bucket in a cluster."""
 CHUNK_BYTES = 128 * 1024
 MAX_MESSAGE_BYTES = CHUNK_BYTES + 1024
 """A chunk and its headers."""

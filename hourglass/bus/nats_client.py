@@ -214,6 +214,11 @@ class NodeClient(Client):
             info["tls_required"] = True
         await super()._process_info(info, initial_connection)
 
+    @property
+    def is_clustered(self) -> bool:
+        """True if the connected server belongs to a cluster."""
+        return bool(self._server_info.get("cluster"))
+
     async def subscribe_directly(self, subject: str, on_message: OnMessage) -> Subscription:
         """Subscribe and call `on_message` as each message is parsed, bypassing nats-py's per-subscription queue."""
         subscription = await self.subscribe(subject)

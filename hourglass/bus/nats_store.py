@@ -20,9 +20,16 @@ import nats.errors
 import nats.js.errors
 from pydantic import BaseModel, Field
 
-from hourglass.bus.buckets import ACCOUNT_INFO, CHUNK_BYTES, MAX_MESSAGE_BYTES, MIB, Bucket, get_message
+from hourglass.bus.buckets import (
+    ACCOUNT_INFO,
+    BUCKET_REPLICAS,
+    CHUNK_BYTES,
+    MAX_MESSAGE_BYTES,
+    MIB,
+    Bucket,
+    get_message,
+)
 from hourglass.bus.nats_connection import NatsConnection
-from hourglass.bus.nats_streams import NO_CLUSTER, REPLICAS
 from hourglass.bus.permissions import create, update
 from hourglass.bus.store import Progress
 from hourglass.errors import BusError, RefusedError
@@ -88,7 +95,9 @@ class NatsStore:
                 "digest": f"SHA-256={urlsafe_b64encode(digest).decode()}",
                 "metadata": {FIRST_SEQUENCE: str(sequences[0])} if sequences else {},
             }
-            await self._append(bucket.metadata_subject(digest), json.dumps(info).encode(), {"Nats-Rollup": "sub"})
+            await self._append(
+                bucket.metadata_subject(digest), json.dumps(info).encode(), {"Nats-Rollup": "sub"}
+            )
         return digest
 
     async def get(self, creator: bytes, digest: bytes, max_bytes: int) -> bytes | None:
@@ -120,7 +129,9 @@ class NatsStore:
             raise _invalid(f"has {info.chunks} chunks; the limit for its size is {max_chunks}")
         data, sequence = bytearray(), 0
         for _ in range(info.chunks):
-            found = await self._message(bucket, seq=sequence + 1, next_by_subj=bucket.chunk_subject(info.nuid))
+            found = await self._message(
+                bucket, seq=sequence + 1, next_by_subj=bucket.chunk_subject(info.nuid)
+            )
             if found is None:
                 return None  # partly evicted
             sequence, chunk = found
@@ -154,7 +165,9 @@ class NatsStore:
             except nats.js.errors.NotFoundError:
                 return None
             except nats.errors.NoRespondersError:
-                detail = f"The bus serves no bucket for 0x{bucket.creator.hex()}, or this site's leaf server is cut off."
+                detail = (
+                    f"The bus serves no bucket for 0x{bucket.creator.hex()}, or the leaf server is offline."
+                )
                 raise _NoBucketError(detail) from None
             except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
                 raise _invalid("was sent in a malformed reply") from None
@@ -173,6 +186,7 @@ class NatsStore:
                 return limit
             return capacity if capacity > 0 else bucket.max_bytes
         capacity = limit if limit > 0 else bucket.max_bytes
+        replicas = self.connection.config.replicas or BUCKET_REPLICAS
         config = {
             "name": bucket.stream,
             "subjects": bucket.subjects,
@@ -182,14 +196,9 @@ class NatsStore:
             "max_msg_size": MAX_MESSAGE_BYTES,
             "allow_rollup_hdrs": True,
             "allow_direct": True,
-            "num_replicas": self.connection.config.replicas or REPLICAS,
+            "num_replicas": min(replicas, BUCKET_REPLICAS) if self.connection.client.is_clustered else 1,
         }
-        try:
-            await self._request(create(bucket.stream), config)
-        except nats.js.errors.APIError as error:
-            if error.err_code != NO_CLUSTER:
-                raise
-            await self._request(create(bucket.stream), config | {"num_replicas": 1})
+        await self._request(create(bucket.stream), config)
         return capacity
 
     async def _append(self, subject: str, payload: bytes, headers: dict[str, str]) -> int:

@@ -5,6 +5,8 @@ JetStream API requests also use subjects, so an allowlist of subjects covers eve
 
 from dataclasses import dataclass
 
+from hourglass.bus.buckets import ACCOUNT_INFO, Bucket, get_message
+
 INBOX = "_INBOX"
 """The default subject prefix on which NATS clients receive replies."""
 ACKS_NAME_ACCOUNT = (2, 16)
@@ -29,6 +31,10 @@ class Access:
     """The streams that the node may create and update. No node may purge a stream."""
     deletes: tuple[str, ...] = ()
     """The streams that the node may delete, which is the only way to move a stream from disk to memory."""
+    lists: tuple[str, ...] = ()
+    """The streams whose consumers the node may list and inspect, without reading any message."""
+    bucket: Bucket | None = None
+    """The bucket that the node may create and write. `server_users` confines such a node to an account of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +55,26 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
     for stream in access.reads:
         api_subjects += [make_reader(stream, reader), pull(stream, reader), drop_reader(stream, reader)]
         api_subjects += [list_consumers(stream), look_at_consumer(stream, "*")]
+    for stream in access.lists:
+        api_subjects += [list_consumers(stream), look_at_consumer(stream, "*")]
     for stream, durable in access.consumers:
         # Also allow the plain durable name, which nodes of the previous release use.
         for name in dict.fromkeys((consumer_of(durable, inbox), durable)):
             api_subjects += [consume(stream, name), pull(stream, name), *acknowledge(stream, name)]
     return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))
+
+
+def upload_subjects(bucket: Bucket) -> tuple[str, ...]:
+    """Return the subjects for creating and writing a bucket. They are safe only in an account with no other stream."""
+    stream = bucket.stream
+    return (
+        *bucket.subjects,
+        ACCOUNT_INFO,
+        look_at(stream),
+        create(stream),
+        update(stream),
+        get_message(stream),
+    )
 
 
 def inbox_of(public_key: str) -> str:

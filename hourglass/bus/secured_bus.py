@@ -21,6 +21,7 @@ from pathlib import Path
 
 import yaml
 
+from hourglass.bus.buckets import BUCKET_REPLICAS
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.permissions import Access, inbox_of, permissions_for
 from hourglass.bus.server_files import SEED, ServerFiles, folder_of, write
@@ -169,8 +170,9 @@ def _write_servers(
         for leaf in files.place.leaves
     }
     sites = {leaf.node: Site(keys[leaf.node], leaf_users) for leaf, leaf_users in users_by_leaf.items()}
+    replicas = min(len(files.place.servers), BUCKET_REPLICAS)
     needs_restart = [
-        files.write_server(server, users_of_cluster(users, sites)) for server in files.place.servers
+        files.write_server(server, users_of_cluster(users, sites, replicas)) for server in files.place.servers
     ]
     needs_restart += [
         files.write_leaf(leaf.server, users_of_leaf(leaf_users)) for leaf, leaf_users in users_by_leaf.items()
@@ -180,7 +182,10 @@ def _write_servers(
 
 def _user(member: BusMember, key: str) -> User:
     # A node that may create streams controls them fully, so the guest account would not restrict it.
-    return User(key, permissions_for(member.access, inbox_of(key)), is_guest=not member.access.creates)
+    access = member.access
+    return User(
+        key, permissions_for(access, inbox_of(key)), is_guest=not access.creates, bucket=access.bucket
+    )
 
 
 def _write_node(node_folder: Path, name: str, topology: Topology, files: ServerFiles) -> None:

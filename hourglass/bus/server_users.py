@@ -7,6 +7,10 @@ they may publish on.
 
 Permissions are not enough for a site's leaf node, because NATS (up to at least 2.12) relies on the leaf node to enforce
 them. Each site therefore has its own account.
+
+Permissions cannot restrict a stream's configuration either, so whoever creates a stream can copy from and republish to
+anything in its account. Each author therefore has its own account, with a storage limit and room for one stream. The
+account exports a single subject, on which guests read the bucket.
 """
 
 import re
@@ -14,7 +18,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from hourglass.bus.permissions import ASKED, PASSED_ON, Permissions, from_leaf, is_pull
+from hourglass.bus.buckets import MAX_MESSAGE_BYTES, MIB, Bucket, get_message
+from hourglass.bus.permissions import ASKED, PASSED_ON, Permissions, from_leaf, is_pull, upload_subjects
 from hourglass.bus.server_settings import quote, quote_list
 
 CLUSTER = """\
@@ -44,7 +49,7 @@ accounts {{
 {imports}
     ]
   }}
-{sites}}}
+{sites}{authors}}}
 """
 SITE = """\
 
@@ -52,6 +57,30 @@ SITE = """\
 
   {name} {{
     users: [ {{ nkey: {key}, allowed_connection_types: [LEAFNODE] }} ]
+    imports: [
+{imports}
+    ]
+  }}
+"""
+AUTHOR = """\
+
+  # This author's bucket and replies stay inside this account.
+  {name} {{
+    # `max_file` counts every replica, and leaves room for the write that makes a full bucket evict.
+    jetstream {{
+      max_mem: 0, max_file: {account_bytes}, max_streams: 1, max_consumers: 1
+      max_bytes_required: true, disk_max_stream_bytes: {bucket_bytes}
+    }}
+    limits: {{ max_payload: {max_payload}, max_subscriptions: 100, max_connections: 16 }}
+    users: [
+{users}
+    ]
+    mappings {{
+{mappings}
+    }}
+    exports: [
+{export}
+    ]
     imports: [
 {imports}
     ]
@@ -78,6 +107,8 @@ class User:
     permissions: Permissions
     is_guest: bool = True
     """True if the node does not create streams, and therefore belongs to the guest account."""
+    bucket: Bucket | None = None
+    """An author's bucket. An author belongs to the bucket's account instead of the guest account."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,13 +120,28 @@ class Site:
     """The nodes that connect through the leaf node, by name."""
 
 
-def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> str:
-    """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name."""
-    guests = {name: _asking(user) for name, user in users.items() if user.is_guest}
+def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site], replicas: int = 1) -> str:
+    """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name.
+
+    `replicas` is the number of copies of each bucket.
+    """
+    authors: dict[Bucket, dict[str, User]] = {}
+    for name, user in sorted(users.items()):
+        if user.bucket is not None:
+            authors.setdefault(user.bucket, {})[name] = user
+    users = {name: user for name, user in users.items() if user.bucket is None}
+    downloads = tuple(get_message(bucket.stream) for bucket in authors)
+    bucket_imports = [_import(get_message(bucket.stream), bucket.name) for bucket in authors]
+    guests = {name: _asking(user, downloads) for name, user in users.items() if user.is_guest}
     subjects_by_account = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
     subjects_by_account |= {
         name: _all_of(user.permissions.publish for user in site.users.values())
         for name, site in sites.items()
+    }
+    readers = tuple(subjects_by_account)
+    subjects_by_account |= {
+        bucket.name: _all_of(user.permissions.publish for user in owners.values())
+        for bucket, owners in authors.items()
     }
     accounts_by_subject = {
         subject: [
@@ -109,15 +155,46 @@ def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> st
         guests=_users(guests, "      "),
         asked=ASKED,
         passed=PASSED_ON,
-        imports="\n".join(map(_import, subjects_by_account[GUESTS])),
+        imports="\n".join([*map(_import, subjects_by_account[GUESTS]), *bucket_imports]),
         sites="".join(
             SITE.format(
                 name=quote(name),
                 key=site.public_key,
-                imports="\n".join(map(_import, subjects_by_account[name])),
+                imports="\n".join([*map(_import, subjects_by_account[name]), *bucket_imports]),
             )
             for name, site in sorted(sites.items())
         ),
+        authors="".join(
+            _author_account(bucket, owners, subjects_by_account[bucket.name], readers, replicas)
+            for bucket, owners in authors.items()
+        ),
+    )
+
+
+def _author_account(
+    bucket: Bucket,
+    owners: Mapping[str, User],
+    imported: tuple[str, ...],
+    readers: Iterable[str],
+    replicas: int,
+) -> str:
+    """Render an author's account. Requests on `imported` go to the main account, and all others stay in this one."""
+    publish = (*map(from_leaf, imported), *upload_subjects(bucket))
+    users = {
+        name: replace(user, permissions=replace(user.permissions, publish=publish))
+        for name, user in owners.items()
+    }
+    # A mapping carries over a trailing `>`, but not a `*`.
+    mapped = (re.sub(r"\*$", ">", subject) for subject in imported)
+    return AUTHOR.format(
+        name=quote(bucket.name),
+        account_bytes=(bucket.max_bytes + MIB) * replicas,
+        bucket_bytes=bucket.max_bytes,
+        max_payload=MAX_MESSAGE_BYTES,
+        users=_users(users, "      "),
+        mappings="\n".join(f"      {quote(subject)}: {quote(from_leaf(subject))}" for subject in mapped),
+        export=_export(get_message(bucket.stream), readers),
+        imports="\n".join(map(_import, imported)),
     )
 
 
@@ -137,12 +214,14 @@ def _all_of(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
 
 def users_of_leaf(users: Mapping[str, User]) -> str:
     """Render `users.conf` for a leaf node, given the nodes that connect through it."""
-    return LEAF.format(users=_users({name: _asking(user) for name, user in users.items()}, "    "))
+    # The site's account imports only buckets under this wildcard, so a new author needs no change at the site.
+    downloads = (get_message("*"),)
+    return LEAF.format(users=_users({name: _asking(user, downloads) for name, user in users.items()}, "    "))
 
 
-def _asking(user: User) -> User:
-    """Return a copy of the user whose JetStream permissions use the forwarded subject prefix."""
-    publish = tuple(map(from_leaf, user.permissions.publish))
+def _asking(user: User, downloads: tuple[str, ...]) -> User:
+    """Return a copy of the user that may also read buckets, with JetStream permissions under the forwarded prefix."""
+    publish = tuple(map(from_leaf, (*user.permissions.publish, *downloads)))
     return replace(user, permissions=replace(user.permissions, publish=publish))
 
 
@@ -152,8 +231,8 @@ def _export(subject: str, account_names: Iterable[str]) -> str:
     return f"      {{ service: {quote(subject)}, response_type: {response_type}, accounts: [{accounts}] }}"
 
 
-def _import(subject: str) -> str:
-    service = f"{{ account: HOURGLASS, subject: {quote(subject)} }}"
+def _import(subject: str, account: str = "HOURGLASS") -> str:
+    service = f"{{ account: {account}, subject: {quote(subject)} }}"
     return f"      {{ service: {service}, to: {quote(from_leaf(subject))} }}"
 
 

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from hourglass.bus.buckets import MIB
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.secured_bus import BusChanges, write_bus
 from hourglass.bus.server_files import OWN, folder_of, has_monitoring_port
@@ -69,6 +70,17 @@ async def init(
         typer.Option(
             "--observer", help="Name of a read-only node, which can read all messages but not publish. *"
         ),
+    ] = None,
+    authors: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--author",
+            help="Address of a workflow creator who may upload release bundles and read agents' readiness. *",
+        ),
+    ] = None,
+    bucket_mib: Annotated[
+        int | None,
+        typer.Option(min=1, max=65_536, help="Disk space for each author's bundles, in MiB. Default: 128. *"),
     ] = None,
     public_keys: Annotated[
         list[str] | None,
@@ -163,6 +175,8 @@ async def init(
             "leaves": leaves,
             "behind": behind,
             "observers": observers,
+            "authors": authors,
+            "bucket_mib": bucket_mib,
             "installed_in": installed_in,
             "servers_installed_in": servers_installed_in,
         },
@@ -176,6 +190,8 @@ async def init(
         tuple(aggregators or ()),
         options.observers,
         tuple(public_keys or ()),
+        options.authors,
+        options.bucket_mib * MIB,
     )
     with working("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain)

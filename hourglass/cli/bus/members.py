@@ -4,6 +4,7 @@ import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
+from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES
 from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
@@ -13,7 +14,13 @@ from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.node_permissions import agent_access, aggregator_access, observer_access
+from messages.node_permissions import (
+    agent_access,
+    aggregator_access,
+    author_access,
+    author_name,
+    observer_access,
+)
 from messages.subjects import agent_consumer, aggregator_consumer
 
 PLAIN = re.compile(r"[A-Za-z0-9_-]+")
@@ -29,6 +36,8 @@ class NamedMembers:
     aggregators: tuple[str, ...]
     observers: tuple[str, ...]
     public_keys: tuple[str, ...]
+    authors: tuple[str, ...] = ()
+    bucket_bytes: int = DEFAULT_BUCKET_BYTES
 
 
 async def find_members(
@@ -60,6 +69,10 @@ async def find_members(
         aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
     }
     plans |= {f"observer-{_plain(name)}": observer_access() for name in named.observers}
+    plans |= {
+        author_name(creator): author_access(creator, named.bucket_bytes)
+        for creator in map(address_of, named.authors)
+    }
     keys = dict(map(_public_key, named.public_keys))
     if unknown_nodes := sorted(keys.keys() - plans.keys()):
         raise unknown_name(

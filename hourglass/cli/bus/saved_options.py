@@ -9,6 +9,7 @@ from typing import Any
 import yaml
 from pydantic import ValidationError
 
+from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.server_files import write
 from hourglass.bus.topology import EVERYWHERE, MONITOR_PORT, PORT, Leaf, Server, Topology
 from hourglass.cli.common.refusals import invalid_config, unknown_name
@@ -34,6 +35,8 @@ class BusOptions(StrictModel):
     leaves: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
     observers: tuple[str, ...] = ()
+    authors: tuple[str, ...] = ()
+    bucket_mib: int = DEFAULT_BUCKET_BYTES // MIB
     installed_in: Path = Path("/etc/hourglass")
     servers_installed_in: Path = Path("/etc/nats")
 
@@ -58,6 +61,11 @@ class BusOptions(StrictModel):
             raise invalid_config(
                 f"--behind {observers[0]}: an observer would miss messages on a leaf server, which receives only the "
                 "messages that its clients subscribe to. Connect the observer to a main server."
+            )
+        if authors := sorted(node for node in site_by_node if node.startswith("author-")):
+            raise invalid_config(
+                f"--behind {authors[0]}: the nodes of a site share one NATS account, but an author needs its own. "
+                "Connect the author to a main server."
             )
         leaves = tuple(
             Leaf(site, tuple(node for node, name in site_by_node.items() if name == site.name))
