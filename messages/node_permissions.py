@@ -55,6 +55,11 @@ def author_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYTES) ->
     return Access(lists=(PHASES.name,), inspects=(PHASES.name,), bucket=Bucket(creator, bucket_bytes))
 
 
-def observer_access() -> Access:
-    """Return read-only access to all stored and new messages, as used by the console."""
-    return Access(reads=STREAM_NAMES, inspects=STREAM_NAMES)
+def observer_access(creator: Address | None = None) -> Access:
+    """Return read-only access to all stored and new messages, as used by the console.
+
+    With `creator`, the same key may also upload that creator's bundles, which suits a development network's only user.
+    """
+    return Access(
+        reads=STREAM_NAMES, inspects=STREAM_NAMES, bucket=None if creator is None else Bucket(creator)
+    )

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 
 MIB = 1024 * 1024
 DEFAULT_BUCKET_BYTES = 128 * MIB
+HEADROOM_BYTES = MIB
+"""How much an author's account may store beyond the bucket's size. NATS checks the account before it evicts."""
 BUCKET_REPLICAS = 3
 """The number of copies of a bucket in a cluster."""
 CHUNK_BYTES = 128 * 1024

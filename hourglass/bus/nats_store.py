@@ -24,6 +24,7 @@ from hourglass.bus.buckets import (
     ACCOUNT_INFO,
     BUCKET_REPLICAS,
     CHUNK_BYTES,
+    HEADROOM_BYTES,
     MAX_MESSAGE_BYTES,
     MIB,
     Bucket,
@@ -178,15 +179,18 @@ class NatsStore:
     async def _ensure_bucket(self, bucket: Bucket) -> int:
         """Create the bucket, or adapt it to the account's limit and the cluster. Return its capacity in bytes."""
         found = await self.connection.stream_seen(bucket.stream)
-        limit: int = (await self._request(ACCOUNT_INFO, None))["limits"].get("storage_max_stream_bytes", 0)
+        limits = (await self._request(ACCOUNT_INFO, None))["limits"]
+        replicas = min(self.connection.config.replicas or BUCKET_REPLICAS, BUCKET_REPLICAS)
+        replicas = replicas if self.connection.client.is_clustered else 1
+        # Only an account with room for a single stream is the author's own, so that the bucket may fill it.
+        has_quota = limits["max_streams"] == 1 and limits["max_storage"] > 0
+        capacity: int = limits["max_storage"] // replicas - HEADROOM_BYTES if has_quota else bucket.max_bytes
         if found is not None:
-            capacity: int = found["config"]["max_bytes"]
-            if limit > 0 and limit != capacity:
-                await self._request(update(bucket.stream), found["config"] | {"max_bytes": limit})
-                return limit
-            return capacity if capacity > 0 else bucket.max_bytes
-        capacity = limit if limit > 0 else bucket.max_bytes
-        replicas = self.connection.config.replicas or BUCKET_REPLICAS
+            if has_quota and found["config"]["max_bytes"] != capacity:
+                await self._request(update(bucket.stream), found["config"] | {"max_bytes": capacity})
+            elif found["config"]["max_bytes"] > 0:
+                capacity = found["config"]["max_bytes"]
+            return capacity
         config = {
             "name": bucket.stream,
             "subjects": bucket.subjects,
@@ -196,7 +200,7 @@ class NatsStore:
             "max_msg_size": MAX_MESSAGE_BYTES,
             "allow_rollup_hdrs": True,
             "allow_direct": True,
-            "num_replicas": min(replicas, BUCKET_REPLICAS) if self.connection.client.is_clustered else 1,
+            "num_replicas": replicas,
         }
         await self._request(create(bucket.stream), config)
         return capacity

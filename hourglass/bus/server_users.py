@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from hourglass.bus.buckets import MAX_MESSAGE_BYTES, MIB, Bucket, get_message
+from hourglass.bus.buckets import HEADROOM_BYTES, MAX_MESSAGE_BYTES, Bucket, get_message
 from hourglass.bus.permissions import ASKED, PASSED_ON, Permissions, from_leaf, is_pull, upload_subjects
 from hourglass.bus.server_settings import quote, quote_list
 
@@ -67,10 +67,7 @@ AUTHOR = """\
   # This author's bucket and replies stay inside this account.
   {name} {{
     # `max_file` counts every replica, and leaves room for the write that makes a full bucket evict.
-    jetstream {{
-      max_mem: 0, max_file: {account_bytes}, max_streams: 1, max_consumers: 1
-      max_bytes_required: true, disk_max_stream_bytes: {bucket_bytes}
-    }}
+    jetstream {{ max_mem: 0, max_file: {account_bytes}, max_streams: 1, max_consumers: 1, max_bytes_required: true }}
     limits: {{ max_payload: {max_payload}, max_subscriptions: 100, max_connections: 16 }}
     users: [
 {users}
@@ -188,8 +185,7 @@ def _author_account(
     mapped = (re.sub(r"\*$", ">", subject) for subject in imported)
     return AUTHOR.format(
         name=quote(bucket.name),
-        account_bytes=(bucket.max_bytes + MIB) * replicas,
-        bucket_bytes=bucket.max_bytes,
+        account_bytes=(bucket.max_bytes + HEADROOM_BYTES) * replicas,
         max_payload=MAX_MESSAGE_BYTES,
         users=_users(users, "      "),
         mappings="\n".join(f"      {quote(subject)}: {quote(from_leaf(subject))}" for subject in mapped),

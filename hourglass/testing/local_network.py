@@ -17,12 +17,19 @@ from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.testing.deployment import Deployment, SetName, deploy_local, identified
 from hourglass.testing.development_chain import keep_mining
 from hourglass.testing.forked_nodes import preload
-from hourglass.testing.nats_server import COMMANDS, NatsServer, bus_settings, free_port, secured_server
+from hourglass.testing.nats_server import (
+    COMMANDS,
+    NatsServer,
+    bus_settings,
+    free_port,
+    let_in,
+    secured_server,
+)
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.testing.second_chain import SecondChain, second_chain
 from hourglass.testing.task_mailbox import TaskTerms, deploy_mailbox
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer, aggregator_consumer
 
 POLL_INTERVAL_S = 0.05
@@ -159,6 +166,12 @@ async def start_local(
             stack.enter_async_context(Anvil.start(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
             asyncio.to_thread(preload),
         )
+        if plan.secured:
+            # The user's address is known only once the chain runs, and a new NATS account needs a restart.
+            addresses = [account.address for account in aggregators]
+            let_in(bus_folder, nats.port, _sets_by_operator(people), addresses, anvil.accounts[0].address)
+            await nats.stop()
+            await nats.up()
         announce(f"NATS with JetStream on {nats.url}")
         chain_url = str(socket) if socket is not None else anvil.rpc_url.replace("http", plan.endpoint, 1)
         announce(f"chain {anvil.chain_id} (anvil) on {chain_url}")
@@ -213,8 +226,11 @@ async def _bus(
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    operators = {keys.account.address: tuple(map(identified, keys.stakes)) for keys in people}
-    return secured_server(folder, plan.bus_port or await free_port(), operators, aggregators)
+    return secured_server(folder, plan.bus_port or await free_port(), _sets_by_operator(people), aggregators)
+
+
+def _sets_by_operator(people: Sequence[OperatorSecrets]) -> dict[Address, tuple[OperatorSetId, ...]]:
+    return {keys.account.address: tuple(map(identified, keys.stakes)) for keys in people}
 
 
 async def _start(node: LocalNode, announce: Callable[[str], None]) -> None:

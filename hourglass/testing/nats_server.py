@@ -202,15 +202,19 @@ def let_in(
     port: int,
     operators: Mapping[Address, tuple[OperatorSetId, ...]],
     aggregators: Iterable[Address],
+    author: Address | None = None,
 ) -> None:
-    """Write the list of admitted nodes; a running server applies it when it reloads."""
+    """Write the list of admitted nodes; a running server applies it when it reloads.
+
+    With `author`, the commands' key may also upload that creator's bundles. Adding it needs a restart.
+    """
     from hourglass.bus.secured_bus import BusMember, write_bus
     from hourglass.bus.topology import Server, Topology
 
     sets = tuple({one: None for its in operators.values() for one in its})
     plans = {agent_consumer(one): agent_access(one, its) for one, its in operators.items()}
     plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in aggregators}
-    plans[COMMANDS] = observer_access()
+    plans[COMMANDS] = observer_access(author)
     members = [BusMember(name, plan) for name, plan in plans.items()]
     write_bus(folder, members, Topology((Server(HOSTS, port),)), datetime.now(UTC))
 

@@ -108,7 +108,7 @@ async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path
 
 def _write_bus(plan: WrittenPlan, network: WrittenNetwork) -> None:
     sets = tuple(map(identified, plan.operator_sets))
-    plans: dict[str, Access] = {OBSERVER: observer_access()}
+    plans: dict[str, Access] = {OBSERVER: observer_access(network.deployment.admin.address)}
     plans |= {agent_consumer(one): agent_access(one, sets) for one in network.operators.values()}
     plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in network.aggregators.values()}
     members = [BusMember(name, one) for name, one in plans.items()]

@@ -42,7 +42,7 @@ from hourglass.errors import BusError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address
-from messages.node_permissions import author_access, author_name
+from messages.node_permissions import author_access, author_name, observer_access
 from messages.subjects import STREAMS, agent_consumer
 
 CAROL, DAVE = Address(b"\xcc" * 20), Address(b"\xdd" * 20)
@@ -110,10 +110,16 @@ async def test_full_bucket_evicts_only_its_own_oldest_bundles(bus: SecuredBus) -
     await carol.put(CAROL, bundle(5, MIB))
     assert await read(alice, CAROL, bundle(5, MIB)) == bundle(5, MIB)
 
-    await bus.change(*MEMBERS)
-    await carol.put(CAROL, bundle(6))
-    await bus.server.stop()
-    await bus.server.up()
+
+@pytest.mark.parametrize("restart", [False, True])
+async def test_bucket_can_shrink_below_its_contents(bus: SecuredBus, restart: bool) -> None:
+    await bus.change(*EVERYBODY, author(CAROL, 4))
+    await (await store_of(bus, author(CAROL))).put(CAROL, bundle(5, 3 * MIB))
+    await bus.change(*EVERYBODY, author(CAROL))
+    if restart:
+        await bus.server.stop()
+        await bus.server.up()
+    await (await store_of(bus, author(CAROL))).put(CAROL, bundle(6))
     assert await read(await store_of(bus, agent(BOB)), CAROL, bundle(6)) == bundle(6)
 
 
@@ -196,7 +202,7 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
 async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
     carol = await bus.connect(author(CAROL))
     config = {"name": BUCKET.stream, "subjects": BUCKET.subjects, "max_bytes": MIB}
-    for change in ({"max_bytes": -1}, {"max_bytes": MIB + 1}, {"storage": "memory"}, {"name": "OTHER"}):
+    for change in ({"max_bytes": -1}, {"max_bytes": 3 * MIB}, {"storage": "memory"}, {"name": "OTHER"}):
         with pytest.raises(nats.js.errors.APIError):
             await carol.ask(create(BUCKET.stream), json.dumps(config | change).encode())
     await carol.ask(create(BUCKET.stream), json.dumps(config).encode())
@@ -294,3 +300,14 @@ async def test_open_bus_is_compatible_with_the_standard_client(tmp_path: Path) -
         await server.stop()
         with pytest.raises(BusError, match="took longer than"):
             await read(NatsStore(node, read_timeout_s=0.2), CAROL, bundle(1))
+
+
+async def test_development_user_both_observes_and_uploads(tmp_path: Path) -> None:
+    user = BusMember("observer-user", observer_access(CAROL))
+    async with secured_bus(tmp_path, *EVERYBODY, user) as bus:
+        sender, alice, node = [await bus.connect(member) for member in (aggregator(), agent(ALICE), user)]
+        await sender.ensure_streams(STREAMS)
+        await alice.publish(answer(ALICE), b"response")
+        assert [kept.data async for kept in node.read("RESPONSES", (">",))] == [b"response"]
+        await NatsStore(node).put(CAROL, bundle(0))
+        assert await read(NatsStore(alice), CAROL, bundle(0)) == bundle(0)
