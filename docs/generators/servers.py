@@ -12,17 +12,19 @@ from hourglass.bus.permissions import Access
 from hourglass.bus.secured_bus import NODES, BusMember, write_bus
 from hourglass.bus.topology import MONITOR_PORT, Leaf, Server, Topology
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.node_permissions import agent_access, aggregator_access
+from messages.node_permissions import agent_access, aggregator_access, author_access, author_name
 from messages.subjects import agent_consumer, aggregator_consumer
 
 FILES = ("nats.conf", "links.conf", "users.conf")
 THERE = Path("/etc/nats")
 SETS = (OperatorSetId(Address(b"\x11" * 20), 1),)
 ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b"\x99" * 20)
+AUTHOR = Address(b"\xcc" * 20)
 KEYS = {
     agent_consumer(ALICE): "UBBOU2KO26TC7P6TX52QXVQAB4UAPSSRLYO72ML7OBVK4MSBW5CUPPA4",
     agent_consumer(BOB): "UDQ2TXK6OSN63EGCLRTEYFPR7GRAPNUL3RMG3KXDSDLIVGAI6NTOCF7G",
     aggregator_consumer(AGGREGATOR): "UAYS3JMH57MAKRC7DV2ODUPH5DVTETQ3KXHYLFYKIJME4L3OBOD4UTT7",
+    author_name(AUTHOR): "UBXDERE7EKFPX3NB5ZXQ224QXQOPSP4WAWN5FHXMEHII5Z7WBUVPMV6G",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
 """Nobody has their seeds: whoever copies the files without a change lets in nobody."""
@@ -78,4 +80,5 @@ def _files(kind: str, place: Topology, server: str) -> dict[str, str]:
 def _members() -> tuple[BusMember, ...]:
     plans: dict[str, Access] = {agent_consumer(one): agent_access(one, SETS) for one in (ALICE, BOB)}
     plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, SETS)
+    plans[author_name(AUTHOR)] = author_access(AUTHOR)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

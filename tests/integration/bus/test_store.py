@@ -202,7 +202,12 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
 async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
     carol = await bus.connect(author(CAROL))
     config = {"name": BUCKET.stream, "subjects": BUCKET.subjects, "max_bytes": MIB}
-    for change in ({"max_bytes": -1}, {"max_bytes": 3 * MIB}, {"storage": "memory"}, {"name": "OTHER"}):
+    for change in (
+        {"max_bytes": -1},
+        {"max_bytes": 3 * MIB},
+        {"storage": "memory"},
+        {"duplicate_window": 10**12},
+    ):
         with pytest.raises(nats.js.errors.APIError):
             await carol.ask(create(BUCKET.stream), json.dumps(config | change).encode())
     await carol.ask(create(BUCKET.stream), json.dumps(config).encode())
