@@ -62,7 +62,7 @@ async def fetch_bundle(
     for number, url in enumerate(mirrors[:MAX_MIRRORS], 1):
         # Mirrors are named by number, because the URL is the author's text.
         sources[f"Mirror {number}"] = partial(_download, url, size, guard)
-    failures = []
+    failures: list[str] = []
     for name, read in sources.items():
         try:
             async with asyncio.timeout(timeout_s):

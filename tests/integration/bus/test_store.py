@@ -8,6 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import nats.js.errors
 import pytest
@@ -83,9 +84,10 @@ async def test_both_operators_read_both_authors_bundles(bus: SecuredBus) -> None
     readers = [await store_of(bus, agent(operator)) for operator in (ALICE, BOB)]
     assert await read(readers[0], CAROL, bundle(0)) is None, "the bucket does not exist yet"
     for seed, creator in enumerate((CAROL, DAVE)):
-        writer, sent = await store_of(bus, author(creator)), list[int]()
+        writer, progress = await store_of(bus, author(creator)), Mock()
         for _ in range(2):
-            digest = await writer.put(creator, bundle(seed), lambda done, _, sent=sent: sent.append(done))
+            digest = await writer.put(creator, bundle(seed), progress)
+        sent = [call.args[0] for call in progress.call_args_list]
         assert sent == [CHUNK_BYTES, 2 * CHUNK_BYTES, 300_000], "the second put uploads nothing"
         for reader in readers:
             assert await reader.has(creator, digest)
