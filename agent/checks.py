@@ -1,21 +1,25 @@
-"""What an agent checks before it signs: columns of rules, each with its own reason, cheapest first.
+"""The validation rules that an agent applies before it signs. Each rule has its own reason code; cheap rules run first.
 
-Agents don't trust the aggregator. A request is believed only as far as the chain says the same; a proposal only
-as far as its observations carry their operators' own signatures. An `Objection` is a value, not an exception:
-refusing is ordinary work.
+Agents do not trust aggregators. A request is accepted only if it matches the chain state that the agent read through
+its own RPC endpoint. A proposal is accepted only if it comes from the round's leader and contains observations signed
+by a stake quorum of operators. A Byzantine aggregator can therefore delay a result, but cannot forge one. Protection
+against equivocation (double-signing) is a separate layer: see `agent.signer.signer`.
+
+A failed rule returns a `Rejection` instead of raising an exception, because rejecting messages is part of normal
+operation.
 """
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from hourglass.certificate.certification import AnyTable, key_in
+from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.digests import (
     SignedObservation,
     inputs_hash,
 )
 from hourglass.certificate.ecdsa import is_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
@@ -36,7 +40,12 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, HANDLER_ROUNDS_AHEAD, can_go_ahead, round_name
+from hourglass.workflow.speculation import (
+    FIRST_SPECULATIVE_ROUND,
+    SPECULATIVE_HANDLER_ROUNDS,
+    can_run_speculatively,
+    round_name,
+)
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import (
     PhaseRequest,
@@ -50,86 +59,89 @@ from messages.types import (
 
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
 
-MAX_DETAIL = 256
-"""The most characters of a refusal's detail."""
-KEPT_END = 60
-"""The end of a longer one stays: there an exception's place in the author's file is named."""
+MAX_DETAIL_LENGTH = 256
+"""Maximum length of a refusal's detail text, in characters."""
+DETAIL_TAIL_LENGTH = 60
+"""Number of trailing characters preserved when a detail is truncated. An exception's file and line appear there."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who this agent is and where it works."""
+    """The agent's operator address, and the chain and contracts that the agent serves."""
 
     operator: Address
     chain_id: ChainId
     state_machine: Address
     mailbox: Address | None = None
-    """The contract whose plain tasks it takes, if any."""
+    """The `TaskMailbox` contract whose tasks the agent executes, if any."""
     reports: Address | None = None
-    """The contract whose reports to other chains it signs, if any."""
+    """The `Reports` contract whose cross-chain reports the agent signs, if any."""
     confirmations: int = 0
-    """Blocks that must stand on the one in which a phase's attempt started before it is worked, and on the event that
-    its condition waits for: a reorg may pin the same slot to another table or other inputs, or take the event back, and
-    what is signed is signed."""
+    """Confirmations required on the block that started a phase attempt, and on any event that its condition waits for.
+    A reorg can remove the event, or pin the same slot to another operator table or other inputs, and a signature cannot
+    be revoked.
+    """
     deliveries: Address | None = None
-    """The contract that calls consumers with results, as far as it knows one: for phases that wait for a delivery."""
+    """The `Deliveries` contract, if configured. Required for phases that wait for a delivery to a consumer contract."""
     public_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
-    """What it signs with, as far as it knows: `OperatorSigner.public_keys`."""
-    is_committed: bool = False
-    """The setting `committed_to_judge`."""
+    """The operator's public keys by operator set and curve, if known. See `OperatorSigner.public_keys`."""
+    is_committed_to_judge: bool = False
+    """The value of the `committed_to_judge` setting."""
 
 
 @dataclass(frozen=True, slots=True)
-class Objection:
-    """Why a request or proposal is not followed."""
+class Rejection:
+    """The reason why the agent rejected a message or could not complete a step."""
 
     reason: Reason
     detail: str = ""
     advice: str = field(default="", compare=False)
-    """A remedy for the operator's log that is more specific than the reason's."""
+    """A remedy for the operator's log, if there is a more specific one than the reason code's default advice."""
 
-    def refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
-        """What the bus is told of it. Others read that, so the detail is short and without secrets."""
+    def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
+        """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
         detail = without_secrets(self.detail)
-        if len(detail) > MAX_DETAIL:
-            detail = f"{detail[: MAX_DETAIL - KEPT_END - 3]} … {detail[-KEPT_END:]}"
+        if len(detail) > MAX_DETAIL_LENGTH:
+            detail = (
+                f"{detail[: MAX_DETAIL_LENGTH - DETAIL_TAIL_LENGTH - 3]} … {detail[-DETAIL_TAIL_LENGTH:]}"
+            )
         return Refusal(slot, operator_set, operator, self.reason.code, detail)
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
-    """What the chain says, gathered before judging: one `PhaseView`, the table that it pins, the phase's definition."""
+class ChainSnapshot:
+    """The chain state against which a message is verified: the phase's state, operator table and definition."""
 
     view: PhaseView
     table: AnyTable
     phase: PhaseDefinition
     payload: bytes | None = None
-    """Handlers get it in place of the request's, if that has only the hash of the event's data."""
-    known_s: float = 0.0
-    """How long this node has known, by its own clock, that the slot is open."""
+    """The payload with the full event data. Replaces the request's payload if that contains only the data's hash."""
+    open_for_s: float = 0.0
+    """Seconds since this node first saw the slot open, measured by the local clock."""
     clock: float = 0.0
-    """What `TickClock` said when this was read; 0: nobody asked it, and ticks follow the newest block."""
+    """The `TickClock` time at which this snapshot was read. If 0, ticks follow the latest block's timestamp."""
     execution_start: ChainTime | None = None
-    """The start of the execution, if the chain has yet to start the phase: the view is then simulated."""
+    """The execution's start time. Set only for speculative execution, where `view` is a simulated state."""
     builds_on: tuple[tuple[PhaseIndex, PhaseView], ...] = ()
-    """The phases that were completed in that simulation, or on the chain before it."""
+    """The completed phases that a speculative phase builds on, whether completed in the simulation or on-chain."""
     speculation_since: ChainTime | None = None
     """The earliest time at which this started attempt may have been signed speculatively. Read only for an operator
     that has committed to the judge."""
 
     @property
-    def is_ahead(self) -> bool:
-        """Has the chain yet to start the phase?"""
+    def is_speculative(self) -> bool:
+        """True if the phase has not started on-chain yet and is being executed speculatively."""
         return self.execution_start is not None
 
     @property
     def schedule(self) -> TickSchedule:
-        """The ticks of a CONTINUOUS phase. Raises ValueError for another type's metadata."""
+        """The tick schedule of a CONTINUOUS phase. Raises ValueError for the metadata of other phase types."""
         return tick_schedule_of(self.phase.metadata, self.view.started_at, self.view.deadline)
 
     @property
     def tick_time(self) -> float:
-        """The time by which ticks are due."""
+        """The current time for tick scheduling: the later of the tick clock and the block timestamp."""
         return max(self.clock, self.view.as_of)
 
     def seconds_until(self, tick: Tick) -> float:
@@ -138,8 +150,8 @@ class Evidence:
 
 
 @dataclass(frozen=True, slots=True)
-class ReportEvidence:
-    """A report for another chain, as the contract `Reports` returned it for a result that is final enough."""
+class ReportSnapshot:
+    """A cross-chain report as read from the `Reports` contract, for a result that has the required confirmations."""
 
     table: AnyTable
     signable: Mapping[bytes, bytes]
@@ -149,136 +161,163 @@ class ReportEvidence:
     head: tuple[BlockNumber, ChainTime]
 
 
-def unless(holds: bool, reason: Reason, detail: str = "") -> Objection | None:
-    """A rule of one line. On the way of every request a detail that has to be put together costs more than the rule:
-    there it stands behind an `if`."""
-    return None if holds else Objection(reason, detail)
+def reject_unless(holds: bool, reason: Reason, detail: str = "") -> Rejection | None:
+    """Return a rejection with the given reason and detail if `holds` is false.
+
+    The detail is built even when the rule passes. On the per-request path, use an `if` statement for details that need
+    formatting.
+    """
+    return None if holds else Rejection(reason, detail)
 
 
-def check_address(slot: ObservationSlot | Slot, me: Identity) -> Objection | None:
-    """Is it for this chain and this contract? Needs no look at the chain."""
-    if slot.chain_id != me.chain_id:
-        return Objection(Reason.WRONG_CHAIN, f"It says {slot.chain_id}, this is {me.chain_id}.")
-    contracts = {ContractKind.TASK: me.mailbox, ContractKind.REPORT: me.reports}
-    ours = contracts.get(slot.kind, me.state_machine)
-    if slot.state_machine != ours:
-        return Objection(Reason.WRONG_CONTRACT, f"It says {slot.state_machine}.")
+def check_address(slot: ObservationSlot | Slot, identity: Identity) -> Rejection | None:
+    """Check that the slot belongs to this agent's chain and contract. Needs no chain read."""
+    if slot.chain_id != identity.chain_id:
+        return Rejection(
+            Reason.WRONG_CHAIN,
+            f"The message is for chain {slot.chain_id}, but this agent serves chain {identity.chain_id}.",
+        )
+    contracts = {ContractKind.TASK: identity.mailbox, ContractKind.REPORT: identity.reports}
+    expected_contract = contracts.get(slot.kind, identity.state_machine)
+    if slot.state_machine != expected_contract:
+        return Rejection(Reason.WRONG_CONTRACT, f"The message is for contract {slot.state_machine}.")
     return None
 
 
-def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None:
-    """Is what it asks for open on-chain, and pinned as it says?"""
+def check_phase(message: AggregatorMessage, view: PhaseView) -> Rejection | None:
+    """Check that the phase attempt is open on-chain, with the operator set and inputs that the message claims."""
     attempt = message.slot.attempt
     if view.status is PhaseStatus.PENDING or attempt > view.attempt:
-        detail = f"Attempt {attempt} has not begun by block {view.block}."
-        return Objection(Reason.UNKNOWN_EXECUTION, detail)
+        detail = f"Attempt {attempt} has not started as of block {view.block}."
+        return Rejection(Reason.UNKNOWN_EXECUTION, detail)
     if message.operator_set != view.operator_set:
-        detail = f"The chain has {view.operator_set}."
-        return Objection(Reason.WRONG_OPERATOR_SET, detail)
+        detail = f"The phase's on-chain operator set is {view.operator_set}."
+        return Rejection(Reason.WRONG_OPERATOR_SET, detail)
     if view.execution_status is not ExecutionStatus.RUNNING or view.status is not PhaseStatus.ACTIVE:
-        detail = f"The phase is {view.status.name}, its execution {view.execution_status.name}."
-        return Objection(Reason.PHASE_NOT_OPEN, detail)
+        detail = f"The phase is {view.status.name} and its execution is {view.execution_status.name}."
+        return Rejection(Reason.PHASE_NOT_OPEN, detail)
     if view.as_of > view.deadline:
-        return Objection(Reason.DEADLINE_PASSED, f"It was {view.deadline}; the chain says {view.as_of}.")
+        return Rejection(
+            Reason.DEADLINE_PASSED, f"The deadline was {view.deadline}; the chain time is {view.as_of}."
+        )
     if attempt != view.attempt:
-        return Objection(Reason.WRONG_ATTEMPT, f"Attempt {attempt}; the chain is at {view.attempt}.")
-    return unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
+        return Rejection(
+            Reason.WRONG_ATTEMPT,
+            f"The message is for attempt {attempt}; the chain is at attempt {view.attempt}.",
+        )
+    return reject_unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
 
 
-def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Objection | None:
-    """Everything that must hold before the handler runs."""
-    view = evidence.view
+def check_request(request: PhaseRequest, snapshot: ChainSnapshot, identity: Identity) -> Rejection | None:
+    """Apply all rules that a request must pass before the handler runs."""
+    view = snapshot.view
     return (
         check_phase(request, view)
-        or check_depth(request.slot, evidence, me)
-        or check_ahead(evidence, request.dependency_results)
-        or unless(
-            not evidence.is_ahead or speculative_round(request) in HANDLER_ROUNDS_AHEAD,
+        or check_confirmations(request.slot, snapshot, identity)
+        or check_speculation(snapshot, request.dependency_results)
+        or reject_unless(
+            not snapshot.is_speculative or speculative_round(request) in SPECULATIVE_HANDLER_ROUNDS,
             Reason.WRONG_ROUND,
-            "A handler's result has no such speculative round.",
+            "The requested round is not a valid speculative round for a handler result.",
         )
-        or unless(request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP)
-        or unless(
+        or reject_unless(
+            request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP
+        )
+        or reject_unless(
             inputs_hash(request.payload, request.dependency_results, request.trigger_data)
             == view.inputs_hash,
             Reason.INPUTS_MISMATCH,
             "The payload, a dependency's result or the trigger's data was altered.",
         )
-        or check_membership(evidence.table, me)
-        or check_tick(request.slot.tick, evidence)
+        or check_membership(snapshot.table, identity)
+        or check_tick(request.slot.tick, snapshot)
     )
 
 
 def speculative_round(request: PhaseRequest) -> Round:
     """Return the round that a speculative request asks for. The request names it, so all operators use the same."""
-    return FIRST_ROUND_AHEAD if request.round is None else request.round
+    return FIRST_SPECULATIVE_ROUND if request.round is None else request.round
 
 
-def check_depth(slot: ObservationSlot | Slot, evidence: Evidence, me: Identity) -> Objection | None:
+def check_confirmations(
+    slot: ObservationSlot | Slot, snapshot: ChainSnapshot, identity: Identity
+) -> Rejection | None:
     """Require `chain.confirmations` blocks on top of the attempt's start.
 
     A speculative phase counts from the latest real start among the phases that it builds on. The mailbox does not
     record a task's block, so a task counts as confirmed.
     """
-    view = evidence.view
+    view = snapshot.view
     if slot.kind is ContractKind.TASK:
         return None
-    if view.block >= view.started_block + me.confirmations:
+    if view.block >= view.started_block + identity.confirmations:
         return None
-    detail = f"It started in block {view.started_block}; {me.confirmations} must stand on it, this is {view.block}."
-    return Objection(Reason.PHASE_NOT_OPEN, detail)
+    detail = (
+        f"The attempt started in block {view.started_block} and needs {identity.confirmations} confirmations; the "
+        f"head is {view.block}."
+    )
+    return Rejection(Reason.PHASE_NOT_OPEN, detail)
 
 
-def check_ahead(
-    evidence: Evidence, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
-) -> Objection | None:
-    """May it be worked before the chain has started it?"""
-    if not evidence.is_ahead or can_go_ahead(evidence.phase, results):
+def check_speculation(
+    snapshot: ChainSnapshot, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
+) -> Rejection | None:
+    """Reject speculative execution of a phase that is not eligible for it."""
+    if not snapshot.is_speculative or can_run_speculatively(snapshot.phase, results):
         return None
-    return Objection(Reason.NOT_AHEAD, "More than the results before it decides what is signed.")
-
-
-def check_tick(tick: Tick, evidence: Evidence) -> Objection | None:
-    """Is this the time for that tick? Tick 0 is the whole phase, and always."""
-    if tick == 0:
-        return None
-    if not PLANS[evidence.view.phase_type].ticks:
-        return Objection(Reason.WRONG_TICK, f"Tick {tick} of a {evidence.view.phase_type.name} phase.")
-    schedule, now = evidence.schedule, evidence.tick_time
-    if tick > schedule.ticks or now + TOLERANCE_S < schedule.due(tick):
-        return Objection(Reason.TICK_NOT_DUE, f"Tick {tick}; it is {int(now)}.")
-    # A block has to say so, and not this node's clock: operators of earlier releases sign no tick before its block has
-    # come, and without the others they may be no quorum.
-    return unless(
-        evidence.view.as_of < schedule.closes(tick) + TOLERANCE_S,
-        Reason.TICK_MISSED,
-        f"Tick {tick} was over at {schedule.closes(tick)}.",
+    return Rejection(
+        Reason.NOT_AHEAD, "The phase's result depends on more than the results of earlier phases."
     )
 
 
-def check_membership(table: AnyTable, me: Identity) -> Objection | None:
-    """Does this operator's signature count at the pinned reference timestamp?"""
-    if table.index_of(me.operator) is None:
-        where = f"in set {table.operator_set} at {table.reference_timestamp}"
-        return Objection(Reason.NOT_A_MEMBER, f"{me.operator} {where}.")
-    registered = key_in(table, me.operator)
-    if me.public_keys.get((table.operator_set, table.curve), registered) == registered:
+def check_tick(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
+    """Check that the tick is due and its window has not closed. Tick 0 denotes the whole phase and always passes."""
+    if tick == 0:
         return None
-    detail = f"Set {table.operator_set} has 0x{registered.hex()} for {me.operator}."
-    return Objection(Reason.KEY_UNREGISTERED, detail)
+    if not PLANS[snapshot.view.phase_type].ticks:
+        return Rejection(
+            Reason.WRONG_TICK,
+            f"Tick {tick} was requested, but {snapshot.view.phase_type.name} phases have no ticks.",
+        )
+    schedule, now = snapshot.schedule, snapshot.tick_time
+    if tick > schedule.ticks or now + TOLERANCE_S < schedule.due(tick):
+        return Rejection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
+    # Close the window by block time, not by the local clock. Agents of earlier releases sign a tick only once a block
+    # shows that it is due, and they may be unable to reach a quorum without the other operators.
+    return reject_unless(
+        snapshot.view.as_of < schedule.closes(tick) + TOLERANCE_S,
+        Reason.TICK_MISSED,
+        f"The window of tick {tick} closed at {schedule.closes(tick)}.",
+    )
 
 
-def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity) -> Objection | None:
+def check_membership(table: AnyTable, identity: Identity) -> Rejection | None:
+    """Check that the operator is in the operator table, and is registered with the key that it signs with."""
+    if table.index_of(identity.operator) is None:
+        return Rejection(
+            Reason.NOT_A_MEMBER,
+            f"{identity.operator} is not in set {table.operator_set} at {table.reference_timestamp}.",
+        )
+    registered = registered_key(table, identity.operator)
+    if identity.public_keys.get((table.operator_set, table.curve), registered) == registered:
+        return None
+    detail = (
+        f"Operator set {table.operator_set} has key 0x{registered.hex()} registered for {identity.operator}."
+    )
+    return Rejection(Reason.KEY_UNREGISTERED, detail)
+
+
+def check_report(request: ReportRequest, snapshot: ReportSnapshot, identity: Identity) -> Rejection | None:
     """Check everything that must hold before a report is signed."""
-    size = len(evidence.signable.get(request.slot.execution_id, b""))
+    size = len(snapshot.signable.get(request.slot.execution_id, b""))
     return (
-        check_membership(evidence.table, me)
-        or unless(
-            request.slot.execution_id in evidence.signable,
+        check_membership(snapshot.table, identity)
+        or reject_unless(
+            request.slot.execution_id in snapshot.signable,
             Reason.RESULT_NOT_FINAL,
             "The slot belongs to another report: the consumer or starter changed, or the expiry is not permitted.",
         )
-        or unless(
+        or reject_unless(
             size <= request.slot.kind.max_result_bytes,
             Reason.RESULT_TOO_LARGE,
             f"The report has {size} bytes.",
@@ -286,97 +325,101 @@ def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity)
     )
 
 
-def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Objection | None:
-    """Everything that must hold before its observations are reduced."""
-    view, slot = evidence.view, proposal.slot
+def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identity) -> Rejection | None:
+    """Apply all rules that a proposal must pass before its observations are reduced."""
+    view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
-        or check_depth(slot, evidence, me)
-        or check_ahead(evidence)
-        or check_membership(evidence.table, me)
-        or unless(
+        or check_confirmations(slot, snapshot, identity)
+        or check_speculation(snapshot)
+        or check_membership(snapshot.table, identity)
+        or reject_unless(
             PLANS[view.phase_type].observes and PLANS[view.phase_type].ticks == (slot.tick != 0),
             Reason.WRONG_ROUND,
-            "This phase takes none.",
+            "This phase or tick does not accept proposals.",
         )
-        or check_tick(slot.tick, evidence)
-        or check_round(slot, evidence)
+        or check_tick(slot.tick, snapshot)
+        or check_round(slot, snapshot)
         or check_proposer(proposal, view)
-        or _check_observations(proposal, evidence.table)
-        or _check_observation_quorum(proposal, evidence)
+        or _check_observations(proposal, snapshot.table)
+        or _check_observation_quorum(proposal, snapshot)
     )
 
 
-def check_round(slot: Slot, evidence: Evidence) -> Objection | None:
-    """Is it not for a round that is still to come, by whichever clock of this node says more?"""
-    view = evidence.view
-    if evidence.is_ahead:
-        # Each aggregator has one.
-        is_ahead = 0 <= slot.round - FIRST_ROUND_AHEAD < len(view.aggregators)
-        return unless(is_ahead, Reason.WRONG_ROUND, "The chain has not started the phase.")
+def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
+    """Reject a round that is too far in the future, by chain time or local time, whichever is further along."""
+    view = snapshot.view
+    if snapshot.is_speculative:
+        # Each aggregator has exactly one speculative round.
+        is_speculative_round = 0 <= slot.round - FIRST_SPECULATIVE_ROUND < len(view.aggregators)
+        return reject_unless(is_speculative_round, Reason.WRONG_ROUND, "The chain has not started the phase.")
     elapsed_s: float
     if slot.tick == 0:
         elapsed_s, length_s = view.as_of - view.started_at, view.deadline - view.started_at
     else:
-        elapsed_s = evidence.tick_time - evidence.schedule.due(slot.tick)
-        length_s = evidence.schedule.interval_s
-    current = round_at(max(evidence.known_s, elapsed_s), length_s)
-    return unless(
+        elapsed_s = snapshot.tick_time - snapshot.schedule.due(slot.tick)
+        length_s = snapshot.schedule.interval_s
+    current = round_at(max(snapshot.open_for_s, elapsed_s), length_s)
+    return reject_unless(
         slot.round <= current + ROUND_LOOK_AHEAD,
         Reason.WRONG_ROUND,
-        f"It is for {round_name(slot.round)}; this is round {current}.",
+        f"The proposal is for {round_name(slot.round)}; the current round is {current}.",
     )
 
 
-def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Objection | None:
-    """Is it signed by the one aggregator that may propose in its round?"""
+def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Rejection | None:
+    """Check that the proposal is signed by the round's leader, the only aggregator that may propose in that round."""
     if not view.aggregators:
-        return Objection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
+        return Rejection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
     slot = proposal.slot
     expected = proposer(view.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
-    return unless(
+    return reject_unless(
         recover_signer(digest_of(proposal), proposal.signature) == expected == proposal.aggregator,
         Reason.WRONG_PROPOSER,
-        f"{expected} proposes in {round_name(slot.round)}.",
+        f"The proposer of {round_name(slot.round)} is {expected}.",
     )
 
 
-def _check_observations(proposal: Proposal, table: AnyTable) -> Objection | None:
+def _check_observations(proposal: Proposal, table: AnyTable) -> Rejection | None:
     seen: set[Address] = set()
     for observation in proposal.observations:
-        objection = _check_observation(observation, proposal, table, seen)
-        if objection is not None:
-            return objection
+        rejection = _check_observation(observation, proposal, table, seen)
+        if rejection is not None:
+            return rejection
         seen.add(observation.operator)
     return None
 
 
 def _check_observation(
     observation: SignedObservation, proposal: Proposal, table: AnyTable, seen: set[Address]
-) -> Objection | None:
-    who = str(observation.operator)
+) -> Rejection | None:
+    operator = str(observation.operator)
     if observation.operator in seen:
-        return Objection(Reason.DUPLICATE_OBSERVATION, who)
+        return Rejection(Reason.DUPLICATE_OBSERVATION, operator)
     if table.index_of(observation.operator) is None:
-        return Objection(Reason.NOT_A_MEMBER, who)
-    return unless(
-        is_authentic(observation, _observed_in(proposal.slot), proposal.operator_set, proposal.inputs_hash),
+        return Rejection(Reason.NOT_A_MEMBER, operator)
+    return reject_unless(
+        is_authentic(
+            observation, _observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash
+        ),
         Reason.FORGED_OBSERVATION,
-        who,
+        operator,
     )
 
 
-def _observed_in(slot: Slot) -> ObservationSlot:
-    """The slot of the observations behind a proposal."""
+def _observation_slot_of(slot: Slot) -> ObservationSlot:
+    """Return the slot in which a proposal's observations must have been signed."""
     observed = slot.observation_slot
-    return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
+    return (
+        observed.at_tick(SPECULATIVE_OBSERVATION_TICK) if slot.round >= FIRST_SPECULATIVE_ROUND else observed
+    )
 
 
-def _check_observation_quorum(proposal: Proposal, evidence: Evidence) -> Objection | None:
-    table = evidence.table
+def _check_observation_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> Rejection | None:
+    table = snapshot.table
     observed = table.weight_of(observation.operator for observation in proposal.observations)
-    return unless(
-        quorum_reached(observed, table.total_weights, evidence.view.consensus_threshold),
+    return reject_unless(
+        quorum_reached(observed, table.total_weights, snapshot.view.consensus_threshold),
         Reason.NOT_ENOUGH_OBSERVATIONS,
-        f"They hold {observed} of {table.total_weights}.",
+        f"The observations represent stake {observed} of {table.total_weights}.",
     )

@@ -1,4 +1,4 @@
-"""What an agent counts and times."""
+"""The agent's Prometheus metrics."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sized
@@ -7,7 +7,7 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric as Family
 
 from agent.self_check.membership import SetMembership
-from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
+from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from messages.types import (
     Attestation,
@@ -23,12 +23,12 @@ from messages.wire import Message
 
 COMMON = CommonMetrics.for_node("agent")
 MESSAGES = Metric(
-    "hourglass_agent_messages_total", MetricType.COUNTER, "Messages from aggregators.", ("kind",)
+    "hourglass_agent_messages_total", MetricType.COUNTER, "Messages received from aggregators.", ("kind",)
 )
-ANSWERS = Metric(
+RESPONSES = Metric(
     "hourglass_agent_answers_total",
     MetricType.COUNTER,
-    "Answers sent to the bus, repeated ones included.",
+    "Responses published on the bus, including resends.",
     ("kind",),
 )
 REFUSALS = Metric(
@@ -40,20 +40,20 @@ REFUSALS = Metric(
 STEPS = Metric(
     "hourglass_agent_step_seconds",
     MetricType.HISTOGRAM,
-    "Duration of each step from a request to its answer.",
+    "Duration of each step between receiving a request and responding.",
     ("step",),
 )
 DUTIES = Metric(
     "hourglass_agent_duties", MetricType.GAUGE, "Phase attempts and ticks in memory, finished ones included."
 )
-UNDER_WAY = Metric("hourglass_agent_steps_under_way", MetricType.GAUGE, "Steps in progress.")
-COUNTED = Metric(
+IN_FLIGHT = Metric("hourglass_agent_steps_under_way", MetricType.GAUGE, "Steps in progress.")
+SET_MEMBERSHIP = Metric(
     "hourglass_agent_operator_set_counts",
     MetricType.GAUGE,
-    "1 if the operator is in the newest table of the set with its key, 0 if not.",
+    "1 if the operator and its key are in the operator set's latest table, otherwise 0.",
     ("operator_set",),
 )
-METRICS = (*COMMON.all, MESSAGES, ANSWERS, REFUSALS, STEPS, DUTIES, UNDER_WAY, COUNTED)
+METRICS = (*COMMON.all, MESSAGES, RESPONSES, REFUSALS, STEPS, DUTIES, IN_FLIGHT, SET_MEMBERSHIP)
 
 KINDS: Mapping[type[Message], str] = {
     PhaseRequest: "request",
@@ -65,63 +65,65 @@ KINDS: Mapping[type[Message], str] = {
     Attestation: "attestation",
     Refusal: "refusal",
 }
-READ = ("request", "report", "proposal", "tick", "series")
-SAID = ("observation", "attestation", "refusal")
+RECEIVED_KINDS = ("request", "report", "proposal", "tick", "series")
+RESPONSE_KINDS = ("observation", "attestation", "refusal")
 
 STEP_NAMES = ("recall", "check", "condition", "ticks", "handler", "reduce", "sign", "publish")
 
 
 class MetricSources(Protocol):
-    """What the numbers of the moment are read from."""
+    """The node state from which metrics are read at scrape time."""
 
     @property
     def duties(self) -> Sized:
-        """One for each slot."""
+        """The duties in memory, one per slot."""
         ...
 
     @property
     def under_way(self) -> int:
-        """Messages that are being answered, each at one step."""
+        """The number of messages being handled."""
         ...
 
     @property
-    def refused(self) -> Mapping[Reason, int]:
-        """How often it was done, by reason."""
+    def refusal_counts(self) -> Mapping[Reason, int]:
+        """The number of rejections and failures, by reason."""
         ...
 
     @property
     def membership(self) -> SetMembership:
-        """Whether it counts in its operator sets."""
+        """The operator's membership status in each of its operator sets."""
         ...
 
 
 class AgentMetrics:
-    """What one agent has counted and timed."""
+    """One agent's message counters and step durations."""
 
     def __init__(self) -> None:
         self._messages: Counter[str] = Counter()
         self._steps = STEPS.histogram()
         self._durations = {name: self._steps.labels(name) for name in STEP_NAMES}
 
-    def heard(self, message: Message) -> None:
-        """A message was read."""
+    def record_message(self, message: Message) -> None:
+        """Count a received message."""
         self._messages[KINDS[type(message)]] += 1
 
-    def step_ended(self, name: str, seconds: float) -> None:
-        """A step took so long."""
+    def record_step(self, name: str, seconds: float) -> None:
+        """Record the duration of a step."""
         self._durations[name].observe(seconds)
 
-    def answered(self, answer: Observation | Attestation | Refusal) -> None:
-        """An answer was given to the bus."""
-        self._messages[KINDS[type(answer)]] += 1
+    def record_response(self, response: Observation | Attestation | Refusal) -> None:
+        """Count a published response."""
+        self._messages[KINDS[type(response)]] += 1
 
     def families(self, node: MetricSources) -> Iterator[Family]:
-        """An agent's own metrics, as of now."""
-        yield MESSAGES.counted({(kind,): self._messages[kind] for kind in READ})
-        yield ANSWERS.counted({(kind,): self._messages[kind] for kind in SAID})
-        yield reasons_counted(REFUSALS, node.refused)
+        """Yield the current values of the agent-specific metrics."""
+        yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in RECEIVED_KINDS})
+        yield RESPONSES.with_samples({(kind,): self._messages[kind] for kind in RESPONSE_KINDS})
+        yield count_by_reason(REFUSALS, node.refusal_counts)
         yield from self._steps.collect()
-        yield DUTIES.one(len(node.duties))
-        yield UNDER_WAY.one(node.under_way)
+        yield DUTIES.with_value(len(node.duties))
+        yield IN_FLIGHT.with_value(node.under_way)
         sets = node.membership.sets.items()
-        yield COUNTED.counted({(str(which),): float(against is None) for which, against in sets})
+        yield SET_MEMBERSHIP.with_samples(
+            {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
+        )

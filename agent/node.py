@@ -1,11 +1,13 @@
-"""The agent's wiring: one page, and the map of its tasks.
+"""Assembles an agent and manages its asyncio tasks.
 
-    bus PHASES ──▶ decode ──▶ Duty.answer, ReportSigner ──▶ NodeIO ──▶ chain, handlers, signer, bus
+    bus PHASES ──▶ decode ──▶ Duty.handle, ReportSigner ──▶ NodeIO ──▶ chain, handlers, signer, bus
 
-Tasks, each kind in a group of its own: the one that receives messages, one for each message that is being answered, and
-the journal's notes of the time. A duty is touched by the event loop only and is forgotten when many newer ones have
-come: the journal remembers all that matters. `run` ends by being cancelled, or once it is told to stop: then no message
-is received any more, those under way are answered, and the notes end last. The connections belong to the caller.
+One task receives messages, one task runs per message being handled, and one task writes the journal's heartbeat. Each
+kind has its own task group. Duties are accessed only from the event loop. Old duties are evicted, which is safe because
+the journal records every signature.
+
+`run` ends when it is cancelled or asked to stop. On a graceful stop, the agent stops receiving, finishes in-flight
+messages, and stops the heartbeat last. The caller owns the connections.
 """
 
 import asyncio
@@ -23,23 +25,23 @@ from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
 from agent.duty import Duty
 from agent.expired_requests import is_expired
-from agent.journal.trusted_time import READ_EVERY_POLLS, stay_alive, vouch
+from agent.journal.trusted_time import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
-from agent.self_check.other_agents import OtherAgents
-from hourglass.bus.connect_retries import until_streams
-from hourglass.bus.port import Delivery, Notes
+from agent.self_check.other_agents import DuplicateAgentDetector
+from hourglass.bus.connect_retries import wait_for_streams
+from hourglass.bus.port import Delivery, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
 from hourglass.errors import DecodeError, SignerError
-from hourglass.monitoring.alerts.watch import telling_alerts
+from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
-from hourglass.monitoring.status_server import serving
-from hourglass.monitoring.tracing import NOBODY, Tracer
+from hourglass.monitoring.status_server import serve_status_api
+from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
@@ -50,15 +52,17 @@ from messages.types import PhaseRequest, ReportRequest
 from messages.wire import decode
 
 MAX_DUTIES = 4_096
-"""Phase attempts remembered at once. Older ones are made anew from the journal if anybody still asks; the last to go
-are those that have seen ticks certified, which nobody can make them forget by asking for what does not exist."""
+"""Maximum number of duties in memory. An evicted duty is rebuilt from the journal on the next request. Duties that hold
+tick certificates are evicted last, so a flood of other requests cannot displace them.
+"""
 THREADS = 32
-"""Threads for journal, keys and pairings. Python's own default goes by the processors: on a small machine six questions
-to a remote key that is slow would hold up what every other key signs."""
-KEYS_S = 1.0
-"""The time for the signer to say which keys it has: a readiness check has 2 s in all."""
-MAX_UNDER_WAY = 1_024
-"""Effects under way at once; beyond it the agent stops taking requests until some have ended."""
+"""Size of the thread pool for journal access, signing and pairing checks. Python's default depends on the CPU count: on
+a small machine, six requests to a slow remote key would block signing with all other keys.
+"""
+KEYS_TIMEOUT_S = 1.0
+"""Timeout for fetching the signer's public keys. A whole readiness check must finish within 2 s."""
+MAX_IN_FLIGHT = 1_024
+"""Maximum number of messages handled concurrently. At the limit, the agent stops receiving until a message finishes."""
 
 log = structlog.get_logger(__name__)
 
@@ -69,13 +73,14 @@ async def run(
     ready: Callable[["AgentNode"], None] | None = None,
     stopping: asyncio.Event | None = None,
 ) -> None:
-    """Be an operator's agent until cancelled. `ready` gets the node once requests are being taken.
+    """Run an agent until cancelled. `ready` is called with the node once it accepts requests.
 
-    Once `stopping` is set, it takes nothing new and returns when what is under way is done, however long that takes.
+    Once `stopping` is set, the agent accepts no new requests and returns when all in-flight work is done, with no time
+    limit.
     """
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS))
     chain, bus, signer = connections.chain, connections.bus, connections.signer
-    me = Identity(
+    identity = Identity(
         signer.operator,
         chain.chain_id,
         chain.state_machine,
@@ -84,293 +89,317 @@ async def run(
         confirmations=config.chain.confirmations,
         deliveries=None if config.chain.deliveries is None else Address.parse(config.chain.deliveries),
         public_keys=signer.public_keys,
-        is_committed=config.committed_to_judge,
+        is_committed_to_judge=config.committed_to_judge,
     )
     group = asyncio.TaskGroup()
-    async with tracing(config.tracing, "agent", str(me.operator)) as tracer:
-        node = AgentNode(me, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
-        journal = ReadinessCheck("journal", node.ask_journal, Reason.JOURNAL_UNAVAILABLE)
-        access = agent_access(me.operator, sets_of(config))
-        surroundings = NodeDependencies(chain, bus, access)
-        counts = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
-        signs = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
-        alone = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
-        readiness = Readiness(node.obstacle, (*surroundings.checks, journal, alone, counts, signs))
-        exposition = Exposition(
-            COMMON, config, surroundings, readiness, partial(node.io.metrics.families, node)
+    async with tracing(config.tracing, "agent", str(identity.operator)) as tracer:
+        node = AgentNode(identity, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
+        journal = ReadinessCheck("journal", node.check_journal, Reason.JOURNAL_UNAVAILABLE)
+        access = agent_access(identity.operator, configured_operator_sets(config))
+        dependencies = NodeDependencies(chain, bus, access)
+        membership_check = ReadinessCheck("operator sets", node.check_operator_sets, Reason.TABLE_UNAVAILABLE)
+        missed_phases_check = ReadinessCheck("phases", node.io.missed.check_ready, Reason.BUSY)
+        duplicate_check = ReadinessCheck("bus key", node.other_agents.check_ready, Reason.BUSY)
+        readiness = Readiness(
+            node.not_ready_reason,
+            (*dependencies.checks, journal, duplicate_check, membership_check, missed_phases_check),
         )
-        told_as = {"job": "hourglass-agents", "instance": str(me.operator)}
+        exposition = Exposition(
+            COMMON, config, dependencies, readiness, partial(node.io.metrics.families, node)
+        )
+        alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
-            serving(node, exposition, config.api) as port,
-            telling_alerts(config.alerts, exposition, told_as, node.membership.cause_of),
+            serve_status_api(node, exposition, config.api) as port,
+            send_alerts(config.alerts, exposition, alert_labels, node.membership.cause_of),
         ):
-            await until_streams(bus, STREAMS)
-            met_another = await node.other_agents.until_alone(partial(node.listeners, config))
-            # Only now: until it can be asked, another process may have signed, and in a journal of its own.
+            await wait_for_streams(bus, STREAMS)
+            found_duplicate = await node.other_agents.wait_until_alone(
+                partial(node.count_subscribers, config)
+            )
+            # Check journal freshness only now: while this agent waited, another process may have signed with another
+            # journal.
             head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
-            await vouch(chain, signer, 0 if met_another else config.journal_trusted_s, head_age_s)
-            async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
-                await node.take_requests(config, ready, port)
-                log.info("agent stops", operator=str(me.operator), under_way=node.under_way)
+            await check_journal_freshness(
+                chain, signer, 0 if found_duplicate else config.journal_trusted_s, head_age_s
+            )
+            async with node.journal_heartbeat(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
+                await node.serve_requests(config, ready, port)
+                log.info("agent stops", operator=str(identity.operator), under_way=node.under_way)
 
 
 class AgentStatus(TypedDict):
-    """An operator's agent, as of now."""
+    """The current status of an operator's agent."""
 
     agent: str
-    """Its operator's address."""
+    """The operator's address."""
     chain_id: int
     state_machine: str
-    """Its address."""
+    """The address of the `WorkflowStateMachine` contract."""
     duties: int
-    """Phase attempts and tasks that it remembers."""
+    """The number of phase attempts, ticks and tasks in memory."""
     under_way: int
-    """What it has begun and not finished."""
+    """The number of messages being handled."""
     refused: dict[str, int]
-    """How often it did not do what it was asked, by the reason's code."""
+    """The number of refusals and failures, by reason code."""
     changed_files: list[str]
-    """Files of its handlers that have changed since it loaded the code that is at work."""
+    """Handler source files that have changed since the running code was loaded."""
     operator_sets: dict[str, str]
-    """Does it count in each newest table? `counts`, or the reason's code; those not looked at yet are left out."""
+    """For each operator set, `counts` if the operator's signature counts in the latest operator table, otherwise a
+    reason code. Sets that have not been checked yet are omitted.
+    """
 
 
 @dataclass(slots=True)
 class AgentNode:
-    """Gives each message to its phase attempt's duty. Everything here is owned by the event loop."""
+    """Routes each message to the duty for its slot. Must be used only from the event loop."""
 
-    me: Identity
+    identity: Identity
     connections: Connections
     group: asyncio.TaskGroup
-    tracer: Tracer = NOBODY
+    tracer: Tracer = NOOP_TRACER
     duties: OrderedDict[ObservationSlot, Duty] = field(default_factory=OrderedDict)
     """Duties whose slot the chain or the journal has confirmed."""
     io: NodeIO = field(init=False)
     reports: ReportSigner = field(init=False)
     membership: SetMembership = field(default_factory=SetMembership)
-    other_agents: OtherAgents = field(default_factory=OtherAgents)
+    other_agents: DuplicateAgentDetector = field(default_factory=DuplicateAgentDetector)
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()
-    """The task that takes requests, while it does."""
-    signers_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
-    """What the signer said last."""
+    """The task that receives requests. Empty while the agent is starting or stopping."""
+    signer_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
+    """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
-    """Why the signer took no note when it was last given one."""
+    """The error from the latest journal heartbeat, or None if it succeeded."""
     under_way: int = 0
-    """Messages that are being answered."""
+    """The number of messages being handled."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
-    """All other duties, for as long as a task is answering one of their messages."""
-    _tasks_of: Counter[ObservationSlot] = field(default_factory=Counter)
-    _has_room: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when one of them is answered."""
-    _looks: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
-    """The next look at each condition whose author says how often, and the next tick of each series."""
+    """Duties whose slot is not confirmed yet. Each is kept only while a task is handling one of its messages."""
+    _task_counts: Counter[ObservationSlot] = field(default_factory=Counter)
+    _has_capacity: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set whenever an in-flight message finishes."""
+    _timers: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
+    """Timers for the next condition poll or the next tick, by slot."""
 
     def __post_init__(self) -> None:
-        self.io = NodeIO(self.me, self.connections, self._look_later, self.tracer)
-        self.reports = ReportSigner(self.me, self.io)
+        self.io = NodeIO(self.identity, self.connections, self._schedule, self.tracer)
+        self.reports = ReportSigner(self.identity, self.io)
 
-    async def take_requests(
+    async def serve_requests(
         self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None, port: int | None = None
     ) -> None:
-        """Until told to stop."""
+        """Subscribe to requests and handle them until `stopping` is set."""
         self.port = port
-        sets = sets_of(config)
+        sets = configured_operator_sets(config)
         async with (
             self.connections.bus.subscribe(*self._consumer(config)) as deliveries,
             asyncio.TaskGroup() as group,
         ):
             self.main_tasks = (group.create_task(self._receive_all(deliveries), name="requests"),)
-            log.info("agent up", operator=str(self.me.operator), sets=[str(one) for one in sets])
+            log.info(
+                "agent up",
+                operator=str(self.identity.operator),
+                sets=[str(operator_set) for operator_set in sets],
+            )
             if ready is not None:
                 ready(self)
             try:
                 await self.stopping.wait()
             finally:
-                while self._looks:
-                    self._looks.popitem()[1].cancel()
+                while self._timers:
+                    self._timers.popitem()[1].cancel()
             tasks, self.main_tasks = self.main_tasks, ()
             for task in tasks:
                 task.cancel()
 
-    async def listeners(self, config: AgentConfig) -> int:
-        """How many processes take this operator's requests with this key. Raises BusError."""
-        return await self.connections.bus.listeners(*self._consumer(config))
+    async def count_subscribers(self, config: AgentConfig) -> int:
+        """Return the number of processes subscribed to this operator's requests. Raises BusError."""
+        return await self.connections.bus.count_listeners(*self._consumer(config))
 
-    def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], Notes]:
-        durable, subjects = agent_consumer(self.me.operator), requests_filter(sets_of(config))
-        return PHASES.name, durable, subjects, self.connections.handlers.files.notes
+    def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], MetadataProvider]:
+        durable, subjects = (
+            agent_consumer(self.identity.operator),
+            requests_filter(configured_operator_sets(config)),
+        )
+        return PHASES.name, durable, subjects, self.connections.handlers.files.bus_metadata
 
     async def _receive_all(self, deliveries: AsyncIterator[Delivery]) -> None:
         async for delivery in deliveries:
             await self.receive(delivery)
 
     @asynccontextmanager
-    async def noting_time(self, read_every_s: float) -> AsyncIterator[None]:
-        """The journal is in use for as long as anything may be signed: also by an agent that was told to stop."""
+    async def journal_heartbeat(self, read_every_s: float) -> AsyncIterator[None]:
+        """Run the journal heartbeat for the duration of the context, which must include the graceful shutdown."""
         async with asyncio.TaskGroup() as group:
-            notes = group.create_task(self._stay_alive(read_every_s), name="journal")
+            heartbeat = group.create_task(self._run_heartbeat(read_every_s), name="journal")
             try:
                 yield
             finally:
-                notes.cancel()
+                heartbeat.cancel()
 
-    async def _stay_alive(self, read_every_s: float) -> None:
-        async for failure in stay_alive(self.connections.chain, self.connections.signer, read_every_s):
+    async def _run_heartbeat(self, read_every_s: float) -> None:
+        async for failure in run_heartbeat(self.connections.chain, self.connections.signer, read_every_s):
             self.journal_failure = failure
 
     async def receive(self, delivery: Delivery) -> None:
-        """One message from the bus: decoded, given to its duty, and acknowledged."""
+        """Decode a message from the bus, pass it to its duty and acknowledge it."""
         refusals = self.io.refusals
         try:
             message = decode(delivery.data)
             check_subject(message, delivery.subject)
         except DecodeError as error:
-            refusals.note(error.reason, error.detail, subject=delivery.subject)
+            refusals.record(error.reason, error.detail, subject=delivery.subject)
         else:
             if is_expired(message, delivery.backlog_age_s):
-                self.io.missed.heard(message.slot)
+                self.io.missed.record_message(message.slot)
             elif isinstance(message, AggregatorMessage):
-                self.io.metrics.heard(message)
-                self.io.spans.heard(message, delivery.traceparent)
-                self.io.missed.heard(message.slot)
-                await self._answer(message)
+                self.io.metrics.record_message(message)
+                self.io.spans.start_message(message, delivery.traceparent)
+                self.io.missed.record_message(message.slot)
+                await self._dispatch(message)
             elif isinstance(message, ReportRequest):
-                self.io.metrics.heard(message)
-                self.reports.answer(message, self.group)
+                self.io.metrics.record_message(message)
+                self.reports.handle(message, self.group)
             else:
-                refusals.note(Reason.UNKNOWN_MESSAGE, "It is not a request.", subject=delivery.subject)
-        # Acknowledged before the work is done: an aggregator asks again for whatever does not arrive,
-        # and the journal, not the bus, is what this operator may rely on.
+                refusals.record(
+                    Reason.UNKNOWN_MESSAGE, "The message is not a request.", subject=delivery.subject
+                )
+        # Acknowledge before the work is done. Aggregators resend unanswered requests, and safety depends on the
+        # journal, not on redelivery by the bus.
         await delivery.ack()
 
-    async def _answer(self, message: AggregatorMessage) -> None:
-        """In a task of its own, as soon as there is room."""
-        while self.under_way >= MAX_UNDER_WAY:
-            self._has_room.clear()
-            await self._has_room.wait()
+    async def _dispatch(self, message: AggregatorMessage) -> None:
+        """Handle the message in a new task, after waiting for capacity."""
+        while self.under_way >= MAX_IN_FLIGHT:
+            self._has_capacity.clear()
+            await self._has_capacity.wait()
         slot = message.slot
         duty = self.duty(slot.observation_slot if isinstance(slot, Slot) else slot)
-        self._start(duty, partial(duty.answer, message))
+        self._start(duty, partial(duty.handle, message))
 
     def duty(self, slot: ObservationSlot) -> Duty:
-        """Return the slot's duty. A new one displaces no other until its slot is confirmed."""
+        """Return the slot's duty, creating it if needed. A new duty evicts nothing until its slot is confirmed."""
         duty = self.duties.get(slot) or self._unconfirmed.get(slot)
         if duty is None:
-            duty = self._unconfirmed[slot] = Duty(self.me, self.io, slot, self._keep)
+            duty = self._unconfirmed[slot] = Duty(self.identity, self.io, slot, self._confirm_duty)
         return duty
 
-    def _keep(self, duty: Duty) -> None:
+    def _confirm_duty(self, duty: Duty) -> None:
         slot = duty.slot
         if self._unconfirmed.get(slot) is not duty:
             return
         self.duties[slot] = self._unconfirmed.pop(slot)
         if slot.tick > MAX_TICKS:
-            # A stream may have a tick each second for a week: the journal remembers the latest.
-            self._forget(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
+            # A stream can tick every second for a week. Evict old ticks; the journal holds the recent signatures.
+            self._evict(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
         if len(self.duties) > MAX_DUTIES:
-            others = (key for key, kept in self.duties.items() if not kept.is_worth_keeping and key != slot)
-            self._forget(next(others, next(iter(self.duties))))
+            others = (
+                key for key, kept in self.duties.items() if not kept.has_certified_ticks and key != slot
+            )
+            self._evict(next(others, next(iter(self.duties))))
 
-    def _forget(self, slot: ObservationSlot) -> None:
+    def _evict(self, slot: ObservationSlot) -> None:
         self.duties.pop(slot, None)
         self._unconfirmed.pop(slot, None)
         self.io.reader.forget(slot)
-        if (look := self._looks.pop(slot, None)) is not None:
-            look.cancel()
+        if (timer := self._timers.pop(slot, None)) is not None:
+            timer.cancel()
 
     def _start(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         self.under_way += 1
-        self._tasks_of[duty.slot] += 1
-        self.group.create_task(self._finish(duty, work))
+        self._task_counts[duty.slot] += 1
+        self.group.create_task(self._run_duty_task(duty, work))
 
-    async def _finish(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
+    async def _run_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         try:
             await work()
         except Exception:
-            # One phase must not take the others along; when it is asked for again, the duty is made anew.
+            # Isolate the failure from other phases. The duty is recreated on the next request.
             log.exception(
                 "a duty failed", execution=duty.slot.execution_id.hex(), phase=duty.slot.phase_index
             )
-            self._forget(duty.slot)
+            self._evict(duty.slot)
         finally:
             self.under_way -= 1
-            self._tasks_of[duty.slot] -= 1
-            if not self._tasks_of[duty.slot]:
-                del self._tasks_of[duty.slot]
+            self._task_counts[duty.slot] -= 1
+            if not self._task_counts[duty.slot]:
+                del self._task_counts[duty.slot]
                 self._unconfirmed.pop(duty.slot, None)
-            self._has_room.set()
+            self._has_capacity.set()
 
-    def _look_later(self, request: PhaseRequest, after_s: float) -> None:
-        """A timer, and no task: nobody waits for it when the agent stops."""
+    def _schedule(self, request: PhaseRequest, after_s: float) -> None:
+        """Schedule a condition poll or a tick. Uses a timer, not a task, so that shutdown does not wait for it."""
 
         def look() -> None:
-            self._looks.pop(request.slot, None)
+            self._timers.pop(request.slot, None)
             if request.slot.tick:
                 self._begin_tick(request)
             elif (duty := self.duties.get(request.slot)) is not None:
-                self._start(duty, partial(duty.look_again, request))
+                self._start(duty, partial(duty.poll_condition, request))
 
-        if (earlier := self._looks.pop(request.slot, None)) is not None:
+        if (earlier := self._timers.pop(request.slot, None)) is not None:
             earlier.cancel()
         if not self.stopping.is_set():
-            self._looks[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
+            self._timers[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
 
     def _begin_tick(self, request: PhaseRequest) -> None:
-        """Unless the series has ended, or this agent is busy: it is asked for the tick, too."""
+        """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request ticks."""
         series = self.duties.get(request.slot.at_tick(Tick(0)))
-        if self.under_way < MAX_UNDER_WAY and not (series is not None and series.has_stopped):
+        if self.under_way < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
             duty = self.duty(request.slot)
             self._start(duty, partial(duty.begin_tick, request))
 
-    # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
+    # ── Status and readiness ──────────────────────────────────────────────────────────────────────────
 
     async def status(self) -> AgentStatus:
-        """The node, as plain data."""
+        """Return the node's status as JSON-serializable data."""
         return {
-            "agent": str(self.me.operator),
-            "chain_id": self.me.chain_id,
-            "state_machine": str(self.me.state_machine),
+            "agent": str(self.identity.operator),
+            "chain_id": self.identity.chain_id,
+            "state_machine": str(self.identity.state_machine),
             "duties": len(self.duties),
             "under_way": self.under_way,
-            "refused": {reason.code: count for reason, count in self.refused.items()},
+            "refused": {reason.code: count for reason, count in self.refusal_counts.items()},
             "changed_files": list(self.connections.handlers.files.changed),
-            "operator_sets": self.membership.told(),
+            "operator_sets": self.membership.status(),
         }
 
     @property
-    def refused(self) -> Mapping[Reason, int]:
-        """How often it did not do what it was asked, by reason."""
+    def refusal_counts(self) -> Mapping[Reason, int]:
+        """The number of rejections and failures, by reason."""
         return self.io.refusals.counts
 
-    def obstacle(self) -> Reason | None:
-        """What keeps it from its work, as far as it knows itself."""
+    def not_ready_reason(self) -> Reason | None:
+        """Return the reason why the node is not ready (stopping, starting or busy), or None."""
         if self.stopping.is_set():
             return Reason.STOPPING
         if not self.main_tasks:
             return Reason.STARTING
-        return Reason.BUSY if self.under_way >= MAX_UNDER_WAY else None
+        return Reason.BUSY if self.under_way >= MAX_IN_FLIGHT else None
 
-    async def with_keys(self) -> Identity:
-        """This operator, with the keys that its signer has now."""
+    async def identity_with_keys(self) -> Identity:
+        """Return the agent's identity with the signer's current public keys."""
         # An unreachable signer is reported by the journal's check.
         with suppress(SignerError, TimeoutError):
-            async with asyncio.timeout(KEYS_S):
-                self.signers_keys = await asyncio.to_thread(self.connections.signer.ask_keys)
-        return replace(self.me, public_keys=self.signers_keys)
+            async with asyncio.timeout(KEYS_TIMEOUT_S):
+                self.signer_keys = await asyncio.to_thread(self.connections.signer.fetch_keys)
+        return replace(self.identity, public_keys=self.signer_keys)
 
-    async def ask_sets(self) -> None:
-        """Raises HourglassError if it counts in none of its operator sets."""
-        self.membership.judge(await self.with_keys())
-        await self.membership.ask()
+    async def check_operator_sets(self) -> None:
+        """Raise HourglassError if the operator's signature counts in none of its operator sets."""
+        self.membership.evaluate(await self.identity_with_keys())
+        await self.membership.check_ready()
 
-    async def ask_journal(self) -> None:
-        """Raises SignerError if the signer did not take the latest note."""
+    async def check_journal(self) -> None:
+        """Raise SignerError if the latest journal heartbeat failed."""
         if self.journal_failure is not None:
             raise self.journal_failure
 
 
-def sets_of(config: AgentConfig) -> tuple[OperatorSetId, ...]:
-    """The operator sets that the settings name."""
-    return tuple(OperatorSetId(Address.parse(one.avs), one.number) for one in config.operator_sets)
+def configured_operator_sets(config: AgentConfig) -> tuple[OperatorSetId, ...]:
+    """Return the operator sets listed in the configuration."""
+    return tuple(
+        OperatorSetId(Address.parse(operator_set.avs), operator_set.number)
+        for operator_set in config.operator_sets
+    )

@@ -1,4 +1,4 @@
-"""What an agent did not do, and why: counted for its metrics, told in its log."""
+"""Counts an agent's rejections and failures for metrics, and logs them with rate limiting."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.common.logger import RepeatedLines
+from hourglass.common.logger import LogRateLimiter
 from hourglass.reasons import Fault, Reason
 
 log = structlog.get_logger(__name__)
@@ -14,12 +14,12 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class RefusalLog:
-    """Counts and logs what one agent did not do."""
+    """Counts and logs one agent's rejections and failures."""
 
     counts: Counter[Reason] = field(default_factory=Counter)
-    repeated: RepeatedLines = field(default_factory=RepeatedLines)
+    repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
 
-    def note(
+    def record(
         self,
         reason: Reason,
         detail: str,
@@ -27,15 +27,15 @@ class RefusalLog:
         subject: str | None = None,
         advice: str = "",
     ) -> None:
-        """`slot`: what it was asked for; `subject`: where on the bus it was said, or was to be."""
+        """Count and log a rejection. `slot` is the requested slot, and `subject` is the bus subject involved."""
         self.counts[reason] += 1
-        about = None if slot is None else (slot.execution_id, slot.phase_index)
-        times = self.repeated.times((reason, about))
+        phase_key = None if slot is None else (slot.execution_id, slot.phase_index)
+        times = self.repeated.times((reason, phase_key))
         if not times:
             return
-        # What is nobody's fault, like a condition that does not hold yet, needs nobody's attention.
-        tell = log.info if reason.fault is Fault.NOBODY else log.warning
-        tell(
+        # Reasons that are nobody's fault, such as a condition that does not hold yet, are logged at info level.
+        write_log = log.info if reason.fault is Fault.NOBODY else log.warning
+        write_log(
             reason.summary,
             reason=reason.code,
             detail=detail,

@@ -1,17 +1,17 @@
-"""Reads a report for another chain from the contract `Reports`, and checks that its result is final enough.
+"""Reads a cross-chain report from the `Reports` contract, and checks that its result has enough confirmations.
 
-The report is read at the latest block, so a replaced consumer or a withdrawn starter counts at once. Finality is a
-property of the result's event, so no archive state is needed.
+The report is read at the latest block, so replacing a consumer or revoking a starter takes effect immediately. Finality
+is checked from the result's event, so no archive node is needed.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from agent.checks import Objection, ReportEvidence
+from agent.checks import Rejection, ReportSnapshot
 from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.codec import load_contract
-from hourglass.chain.decoding import in_words
+from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.report_finality import completed_by, last_final_block
 from hourglass.errors import RevertedError
@@ -22,7 +22,7 @@ from messages.types import ReportRequest
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
 CONFIRMATIONS, PAYLOAD = 3, 10
-"""Field positions in its `Consumer` and its `CertifiedResult`."""
+"""Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,9 +31,9 @@ class ReportReader:
 
     chain: Chain
     confirmations: int
-    """The operator's own minimum. A workflow's creator can require more."""
+    """The operator's minimum number of confirmations. A workflow's creator can require more."""
 
-    async def read(self, request: ReportRequest) -> ReportEvidence | Objection:
+    async def read(self, request: ReportRequest) -> ReportSnapshot | Rejection:
         """Return the report that the request points to. Raises ChainError."""
         table = await self.chain.operator_table(
             request.operator_set, ReferenceTimestamp(request.slot.attempt)
@@ -41,19 +41,19 @@ class ReportReader:
         # Read before the report, so that its lifetime counts from a time at which the creator had not changed it.
         view = await self.chain.phase(request.execution_id, request.phase_index)
         if view is None:
-            return Objection(Reason.RESULT_NOT_FINAL, "The chain has no such execution or phase.")
+            return Rejection(Reason.RESULT_NOT_FINAL, "The chain has no such execution or phase.")
         found = await self._report(request)
-        if isinstance(found, Objection):
+        if isinstance(found, Rejection):
             return found
         report, fields = found
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
-            if objection := await self._check_final(request, view, required):
-                return objection
-            # The first answer may come from a fork that lost before the finality check.
+            if rejection := await self._check_final(request, view, required):
+                return rejection
+            # The first read may have come from a fork that was reorged out before the finality check.
             if await self._report(request) != found:
-                return Objection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
-        return ReportEvidence(
+                return Rejection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
+        return ReportSnapshot(
             table,
             signable_reports(request.operator_set, report, fields, view.as_of),
             request.execution_id,
@@ -61,21 +61,25 @@ class ReportReader:
             (view.block, view.as_of),
         )
 
-    async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Objection:
+    async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""
         contract, reports = load_contract("Reports"), request.slot.state_machine
-        which = request.chain_id, request.execution_id, request.phase_index, request.number
+        report_key = request.chain_id, request.execution_id, request.phase_index, request.number
         try:
-            report = await self.chain.call_latest(reports, contract.call("reportOf", *which, request.result))
-            (fields,) = contract.answer("reportOf", report)
+            report = await self.chain.call_latest(
+                reports, contract.call("reportOf", *report_key, request.result)
+            )
+            (fields,) = contract.decode_result("reportOf", report)
         except RevertedError as error:
             name, fields = contract.error(error.data)
-            return Objection(Reason.RESULT_NOT_FINAL, in_words(name, fields) if name else error.detail)
+            return Rejection(
+                Reason.RESULT_NOT_FINAL, format_contract_error(name, fields) if name else error.detail
+            )
         except ValueError as error:
-            return Objection(Reason.CONTRACT_MISSING, f"{reports} is not a Reports contract: {error}.")
+            return Rejection(Reason.CONTRACT_MISSING, f"{reports} is not a Reports contract: {error}.")
         return report, fields
 
-    async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Objection | None:
+    async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Rejection | None:
         """Check the result against the creator's and the operator's confirmations. Raises ChainError."""
         last = min(
             await last_final_block(self.chain, required, view.block),
@@ -85,6 +89,6 @@ class ReportReader:
             self.chain, request.execution_id, request.phase_index, view, request.result, last
         ):
             return None
-        return Objection(
+        return Rejection(
             Reason.RESULT_NOT_FINAL, f"The result is not in the final blocks, which end at {last}."
         )

@@ -1,143 +1,167 @@
-"""What an agent checks before it believes a certified tick, and before it signs a series of them.
+"""The rules that an agent applies before it accepts a tick certificate or signs a series of ticks.
 
-An aggregator can delay, but neither invent nor leave out: every tick that it claims carries its quorum's signature, and
-a tick that this agent has seen certified cannot be called missed.
+An aggregator can delay a series, but cannot forge or omit ticks. Every proposed tick must carry a quorum's signature,
+and the agent rejects a series that omits a tick whose certificate it has seen.
 """
 
 from collections.abc import Mapping
 from itertools import pairwise
 
 from agent.checks import (
-    Evidence,
+    ChainSnapshot,
     Identity,
-    Objection,
-    check_depth,
+    Rejection,
+    check_confirmations,
     check_membership,
     check_phase,
     check_proposer,
     check_round,
-    unless,
+    reject_unless,
 )
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, has_quorum
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import CertifiedValue, ended_at
+from hourglass.workflow.series import CertifiedValue, final_tick
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import SeriesProposal, TickCertificate
 
 
-def scope_of(slot: ObservationSlot, evidence: Evidence) -> TickScope:
-    """What the ticks' signatures of this phase attempt commit to, by the chain's word."""
-    view = evidence.view
-    return TickScope(slot, view.inputs_hash, evidence.table, view.consensus_threshold)
+def scope_of(slot: ObservationSlot, snapshot: ChainSnapshot) -> TickScope:
+    """Return the on-chain values that the tick signatures of this phase attempt commit to."""
+    view = snapshot.view
+    return TickScope(slot, view.inputs_hash, snapshot.table, view.consensus_threshold)
 
 
-def check_tick_certificate(message: TickCertificate, evidence: Evidence) -> Objection | None:
-    """Everything but the signature."""
+def check_tick_certificate(message: TickCertificate, snapshot: ChainSnapshot) -> Rejection | None:
+    """Apply all rules for a tick certificate except signature verification."""
     return (
-        check_phase(message, evidence.view)
-        or _check_ticking(message.slot.tick, evidence)
-        or _check_claim(message.certified, message.slot, evidence)
+        check_phase(message, snapshot.view)
+        or _check_series_slot(message.slot.tick, snapshot)
+        or _check_certified_tick(message.certified, message.slot, snapshot)
     )
 
 
 def check_series_proposal(
     proposal: SeriesProposal,
-    evidence: Evidence,
-    me: Identity,
+    snapshot: ChainSnapshot,
+    identity: Identity,
     known: Mapping[Tick, CertifiedTick],
-) -> Objection | None:
-    """Everything but the ticks' signatures. `known`: the certified ticks that this agent has seen itself."""
-    view, slot = evidence.view, proposal.slot
+) -> Rejection | None:
+    """Apply all rules for a series proposal except verification of the tick signatures.
+
+    `known` holds the tick certificates that this agent has already verified.
+    """
+    view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
-        or check_depth(slot, evidence, me)
-        or check_membership(evidence.table, me)
-        or _check_ticking(slot.tick, evidence)
-        or check_round(slot, evidence)
+        or check_confirmations(slot, snapshot, identity)
+        or check_membership(snapshot.table, identity)
+        or _check_series_slot(slot.tick, snapshot)
+        or check_round(slot, snapshot)
         or check_proposer(proposal, view)
-        or _check_order(proposal, evidence)
-        or _check_claims(proposal, evidence)
-        or _check_end(proposal, evidence)
-        or check_nothing_left_out(proposal, known, evidence)
+        or _check_order(proposal, snapshot)
+        or _check_proposed_ticks(proposal, snapshot)
+        or _check_end(proposal, snapshot)
+        or check_no_ticks_omitted(proposal, known, snapshot)
     )
 
 
-def series_bytes(proposal: SeriesProposal, evidence: Evidence) -> bytes:
-    """The result that a checked proposal's ticks make. Every honest operator gets the same."""
-    return evidence.schedule.result(_values(proposal, evidence), Tick(proposal.ticks))
+def series_bytes(proposal: SeriesProposal, snapshot: ChainSnapshot) -> bytes:
+    """Encode the result of a verified series proposal. All honest operators compute the same bytes."""
+    return snapshot.schedule.result(_certified_values(proposal, snapshot), Tick(proposal.ticks))
 
 
-def _values(proposal: SeriesProposal, evidence: Evidence) -> dict[Tick, CertifiedValue]:
-    schedule = evidence.schedule
-    return {one.tick: schedule.certified_value(one.value) for one in proposal.certified}
+def _certified_values(proposal: SeriesProposal, snapshot: ChainSnapshot) -> dict[Tick, CertifiedValue]:
+    schedule = snapshot.schedule
+    return {
+        certified_tick.tick: schedule.certified_value(certified_tick.value)
+        for certified_tick in proposal.certified
+    }
 
 
-def _check_ticking(tick: Tick, evidence: Evidence) -> Objection | None:
-    return unless(
-        PLANS[evidence.view.phase_type].ticks and tick == 0,
+def _check_series_slot(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
+    return reject_unless(
+        PLANS[snapshot.view.phase_type].ticks and tick == 0,
         Reason.WRONG_TICK,
-        f"It is about tick {tick} of a {evidence.view.phase_type.name} phase.",
+        f"A series message cannot refer to tick {tick} of a {snapshot.view.phase_type.name} phase.",
     )
 
 
-def _check_order(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
-    ticks = [one.tick for one in proposal.certified]
-    if evidence.schedule.keeps_latest and len(ticks) > 1:
-        return Objection(Reason.WRONG_SERIES, "The phase keeps the latest value, and it has more.")
+def _check_order(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+    ticks = [certified_tick.tick for certified_tick in proposal.certified]
+    if snapshot.schedule.keeps_latest and len(ticks) > 1:
+        return Rejection(
+            Reason.WRONG_SERIES, "The phase keeps only the latest value, but the proposal has several ticks."
+        )
     rising = all(before < after for before, after in pairwise(ticks))
-    return unless(
+    return reject_unless(
         rising and (not ticks or ticks[-1] <= proposal.ticks),
         Reason.WRONG_SERIES,
-        "Its ticks are not in rising order.",
+        "The proposed ticks are not in ascending order, or exceed the series length.",
     )
 
 
-def _check_claims(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
-    slot, now = proposal.slot.observation_slot, evidence.tick_time + TOLERANCE_S
-    for one in proposal.certified:
-        objection = _check_claim(one, slot, evidence)
-        # Where any stake suffices one operator could sign the last tick at once, and so end the series. A certificate
-        # alone is kept even so: it comes once, and this agent's endpoint may be a block behind.
-        if objection is None and now < evidence.schedule.due(one.tick):
-            objection = Objection(Reason.TICK_NOT_DUE, f"Tick {one.tick}; it is {int(evidence.tick_time)}.")
-        if objection is not None:
-            return objection
+def _check_proposed_ticks(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+    slot, now = proposal.slot.observation_slot, snapshot.tick_time + TOLERANCE_S
+    for certified_tick in proposal.certified:
+        rejection = _check_certified_tick(certified_tick, slot, snapshot)
+        # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
+        # certificates skip this check, because they are sent only once and this agent's endpoint may lag by a block.
+        if rejection is None and now < snapshot.schedule.due(certified_tick.tick):
+            rejection = Rejection(
+                Reason.TICK_NOT_DUE,
+                f"Tick {certified_tick.tick} is not due at time {int(snapshot.tick_time)}.",
+            )
+        if rejection is not None:
+            return rejection
     return None
 
 
-def _check_claim(one: CertifiedTick, slot: ObservationSlot, evidence: Evidence) -> Objection | None:
-    schedule = evidence.schedule
-    if not 1 <= one.tick <= schedule.ticks:
-        return Objection(Reason.WRONG_TICK, f"The phase has no tick {one.tick}.")
+def _check_certified_tick(
+    certified_tick: CertifiedTick, slot: ObservationSlot, snapshot: ChainSnapshot
+) -> Rejection | None:
+    schedule = snapshot.schedule
+    if not 1 <= certified_tick.tick <= schedule.ticks:
+        return Rejection(Reason.WRONG_TICK, f"The phase has no tick {certified_tick.tick}.")
     try:
-        schedule.certified_value(one.value)
+        schedule.certified_value(certified_tick.value)
     except ValueError as error:
-        return Objection(Reason.WRONG_SERIES, f"Tick {one.tick}: {error}.")
-    return unless(
-        has_quorum(one, scope_of(slot, evidence)),
+        return Rejection(Reason.WRONG_SERIES, f"Tick {certified_tick.tick}: {error}.")
+    return reject_unless(
+        has_quorum(certified_tick, scope_of(slot, snapshot)),
         Reason.TICK_NOT_CERTIFIED,
-        f"Tick {one.tick} has too little stake behind it.",
+        f"The signers of tick {certified_tick.tick} do not form a stake quorum.",
     )
 
 
-def _check_end(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
-    ends = ended_at(evidence.schedule, _values(proposal, evidence), evidence.tick_time + TOLERANCE_S)
+def _check_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+    ends = final_tick(
+        snapshot.schedule, _certified_values(proposal, snapshot), snapshot.tick_time + TOLERANCE_S
+    )
     if ends is None:
-        return Objection(Reason.SERIES_NOT_OVER, f"It is {int(evidence.tick_time)}.")
-    return unless(
-        ends == proposal.ticks, Reason.WRONG_SERIES, f"It ends with tick {ends}, not {proposal.ticks}."
+        return Rejection(
+            Reason.SERIES_NOT_OVER, f"The series has not ended at time {int(snapshot.tick_time)}."
+        )
+    return reject_unless(
+        ends == proposal.ticks,
+        Reason.WRONG_SERIES,
+        f"The series ends with tick {ends}, not {proposal.ticks}.",
     )
 
 
-def check_nothing_left_out(
-    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], evidence: Evidence
-) -> Objection | None:
-    """Does it claim every tick that this agent has seen certified? If only the latest value stays: one as late."""
-    claimed = {one.tick for one in proposal.certified}
-    if claimed and evidence.schedule.keeps_latest:
+def check_no_ticks_omitted(
+    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], snapshot: ChainSnapshot
+) -> Rejection | None:
+    """Check that the proposal includes every tick that this agent has seen certified.
+
+    If the phase keeps only the latest value, the proposed tick must be at least as recent.
+    """
+    claimed = {certified_tick.tick for certified_tick in proposal.certified}
+    if claimed and snapshot.schedule.keeps_latest:
         claimed |= {tick for tick in known if tick <= max(claimed)}
     left_out = sorted(tick for tick in known if tick <= proposal.ticks and tick not in claimed)
-    return unless(not left_out, Reason.TICK_LEFT_OUT, f"It calls {left_out} missed; they are certified.")
+    return reject_unless(
+        not left_out, Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}."
+    )

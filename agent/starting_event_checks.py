@@ -1,16 +1,17 @@
-"""Binds an execution to the event that it was started for.
+"""Checks that an event-triggered execution started at a valid time relative to its event.
 
-Anybody may start an execution for an event, and no contract can see the event's block. So operators reject an execution
-that started before its event or long after it, and an event that is older than its schedule. The first schedules also
-take a result twice: as it is logged, and with the topics that name its origin.
+Anyone can start an execution for an event, and contracts cannot see the event's block. Operators therefore reject an
+execution that started before its event or long after it, and an event that predates its schedule. Early versions of the
+schedule contract also accept a workflow result in two forms, as logged and with extra topics that identify its origin,
+so operators accept only the form that the schedule waits for.
 """
 
 from dataclasses import dataclass, field
 from functools import partial
 
-from agent.checks import Objection
+from agent.checks import Rejection
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
@@ -19,61 +20,67 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_result
 
-MAX_JUDGED = 1_024
-"""Executions whose answer is kept. Beyond it, the oldest are judged again."""
-MAX_RESUMED = 8
-"""How often a schedule may have been resumed since it started an execution."""
+MAX_CACHED_VERDICTS = 1_024
+"""Maximum number of cached verdicts. Evicted executions are checked again."""
+MAX_RESUMPTIONS = 8
+"""Maximum number of schedule resumptions to trace back when looking for the state at an execution's start."""
 BLOCKS_PER_SECOND = 8
-"""The first range that is searched for a start in its event's second. Base has five."""
+"""Initial block range when searching for an execution that started in the same second as its event. Base produces five
+blocks per second.
+"""
 
 
 @dataclass(slots=True)
-class StartingEvents:
-    """Judges each execution by its schedule as it was at the start: the owner may pause and resume it later."""
+class StartingEventChecks:
+    """Checks each execution against its schedule's state at the start. The owner may pause and resume the schedule
+    later.
+    """
 
     chain: Chain
-    _judged: BoundedCache[tuple[ExecutionId, Block], Objection | None] = field(
-        default_factory=lambda: BoundedCache(MAX_JUDGED)
+    _verdicts: BoundedCache[tuple[ExecutionId, Block], Rejection | None] = field(
+        default_factory=lambda: BoundedCache(MAX_CACHED_VERDICTS)
     )
     """Verdicts by execution and event block. A reorg that changes their order also changes that block's hash."""
 
     async def check(
         self, execution_id: ExecutionId, event: StartingEvent, at: BlockNumber, seen: BlockNumber
-    ) -> Objection | None:
+    ) -> Rejection | None:
         """Return None if the execution may act on the event. Raises ChainError.
 
         `at` is the event's block, `seen` the latest block.
         """
-        event_block = await _block(self.chain, at)
+        event_block = await _fetch_block(self.chain, at)
         key = execution_id, event_block
-        if key in self._judged:
-            return self._judged[key]
-        execution, head = await self.chain.execution(execution_id), await _block(self.chain, seen)
+        if key in self._verdicts:
+            return self._verdicts[key]
+        execution, head = await self.chain.execution(execution_id), await _fetch_block(self.chain, seen)
         if execution is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have execution 0x{execution_id.hex()} yet.")
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{execution_id.hex()} yet."
+            )
         if await _started_before(self.chain, execution, event_block, head):
             # Not cached: the verdict may rest on a log that the endpoint has omitted.
-            return Objection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
+            return Rejection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
         if is_result(event.topics) and await _awaits_logs(self.chain, execution.initiator, head):
             detail = (
                 f"Schedule {execution.initiator} awaits the result as logged, without its workflow and phase."
             )
-            return self._keep(key, Objection(Reason.EVENT_UNSEEN, detail))
-        objection = await _check_not_late(self.chain, execution, event_block, head)
-        if objection is None:
-            return self._keep(key, None)
+            return self._cache_verdict(key, Rejection(Reason.EVENT_UNSEEN, detail))
+        rejection = await _check_not_late(self.chain, execution, event_block, head)
+        if rejection is None:
+            return self._cache_verdict(key, None)
         # Not cached: a reorg may still move the start, or the schedule's resumption.
-        return objection
+        return rejection
 
-    def _keep(self, key: tuple[ExecutionId, Block], objection: Objection | None) -> Objection | None:
-        self._judged[key] = objection
-        return objection
+    def _cache_verdict(self, key: tuple[ExecutionId, Block], rejection: Rejection | None) -> Rejection | None:
+        self._verdicts[key] = rejection
+        return rejection
 
 
-async def _block(chain: Chain, number: BlockNumber) -> Block:
+async def _fetch_block(chain: Chain, number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
-        raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {number} yet.")
+        raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")
     return block
 
 
@@ -86,45 +93,50 @@ async def _started_before(chain: Chain, execution: ExecutionView, event_block: B
         return execution.started_at < event_block.timestamp
     # Several blocks may share this second, and the contract stores no start block: retries overwrite those of phases.
     read, size = partial(chain.events_about, execution.execution_id), RangeSize(BLOCKS_PER_SECOND)
-    async for first, events in in_ranges(read, event_block.number, head.number, size=size):
+    async for first, events in read_in_ranges(read, event_block.number, head.number, size=size):
         if any(isinstance(logged.event, WorkflowExecutionStarted) for logged in events):
             return False
-        if (await _block(chain, first)).timestamp > execution.started_at:
+        if (await _fetch_block(chain, first)).timestamp > execution.started_at:
             break
     return True
 
 
 async def _check_not_late(
     chain: Chain, execution: ExecutionView, event_block: Block, head: Block
-) -> Objection | None:
-    """Reject an event that was too old when the execution started, by the clock or for its schedule."""
+) -> Rejection | None:
+    """Reject an event that exceeded the maximum age when the execution started, or that predates its schedule."""
     age_s = execution.started_at - event_block.timestamp
     if age_s > MAX_EVENT_AGE_S:
         workflow = await chain.workflow(execution.workflow_id)
         if workflow is None or workflow.creator != execution.initiator:
             detail = (
-                f"It started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} s."
+                f"The execution started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} "
+                "s."
             )
-            return Objection(Reason.EVENT_TOO_OLD, detail)
-    since = await _since(chain, execution, event_block.number, head)
+            return Rejection(Reason.EVENT_TOO_OLD, detail)
+    since = await _schedule_start_if_after_event(chain, execution, event_block.number, head)
     if since is None:
         return None
-    detail = f"It is in block {event_block.number}; schedule {execution.initiator} counts events from block {since} on."
-    return Objection(Reason.EVENT_UNSEEN, detail)
+    detail = (
+        f"The event is in block {event_block.number}; schedule {execution.initiator} counts events from block "
+        f"{since} on."
+    )
+    return Rejection(Reason.EVENT_UNSEEN, detail)
 
 
-async def _since(
+async def _schedule_start_if_after_event(
     chain: Chain, execution: ExecutionView, event: BlockNumber, seen: Block
 ) -> BlockNumber | None:
-    """The first block whose events counted when the schedule started the execution, if the event is older.
+    """Return the block from which the schedule accepted events at the execution's start, if the event is older.
 
-    None also if the initiator is not a schedule, or if the endpoint has discarded the state from before a resumption.
+    Returns None otherwise, and also if the initiator is not a schedule or the endpoint has pruned the state from before
+    a resumption.
     """
     since = await chain.schedule_since(execution.initiator, seen)
-    for _ in range(MAX_RESUMED):
+    for _ in range(MAX_RESUMPTIONS):
         if since is None or since <= event:
             return None
-        began, before = await _block(chain, since), await _block(chain, BlockNumber(since - 1))
+        began, before = await _fetch_block(chain, since), await _fetch_block(chain, BlockNumber(since - 1))
         if execution.started_at >= began.timestamp:
             return since
         try:
@@ -137,12 +149,12 @@ async def _since(
 
 
 async def _awaits_logs(chain: Chain, initiator: Address, seen: Block) -> bool:
-    """Is it a schedule for events as they are logged, rather than for another workflow's results?"""
+    """Return True if the initiator is a schedule that waits for raw event logs rather than for workflow results."""
     contract = load_contract("EventSchedule")
     if await chain.schedule_since(initiator, seen) is None:
         return False
     try:
-        ((*_, topics),) = contract.answer(
+        ((*_, topics),) = contract.decode_result(
             "terms", await chain.call_at(initiator, contract.call("terms"), seen)
         )
     except (RevertedError, ValueError):

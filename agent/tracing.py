@@ -1,7 +1,7 @@
-"""What an agent tells of its work, if anybody is told: a span for each message that it answers, and for each step.
+"""Emits the agent's trace spans, if tracing is configured: one span per handled message and one per step.
 
-Which message a step belongs to is known by the task that does it: what a task starts inherits its context. What is
-asked again is told again only if something else came of it, so that waiting for hours is told once.
+A context variable links each step to its message, and child tasks inherit it. A resent request is traced only if its
+outcome differs, so a condition that stays unmet for hours produces one trace.
 """
 
 from collections.abc import Iterator
@@ -11,94 +11,100 @@ from dataclasses import dataclass, field
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.monitoring.tracing import NOBODY, Span, SpanContext, Tracer, about, step
+from hourglass.monitoring.tracing import NOOP_TRACER, Span, SpanContext, Tracer, report_span, slot_attributes
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.identifiers import Address
 from messages.types import Attestation, Observation, Refusal
 from messages.wire import Message
 
-MAX_TOLD = 1_024
-"""Slots of which it is remembered what was told."""
+MAX_TRACED_SLOTS = 1_024
+"""Maximum number of slots for which traced outcomes are remembered."""
 
-UNTOLD = ("recall", "publish")
-"""The first takes no time, and why it failed is said by the answer; the second is told by `publishing`."""
+UNTRACED_STEPS = ("recall", "publish")
+"""Steps that get no span here. A journal lookup is fast and its failure appears in the response; `publishing` traces
+the publish step.
+"""
 
 Outcome = tuple[object, ...]
-"""What came of a message: its kind, the last step and whether that failed, and the answer."""
+"""The key for deduplicating traces: the message type, the last step and its failure reason, and the response."""
 
 
 @dataclass(slots=True)
-class _Work:
-    """What one message has made the agent do."""
+class _MessageTrace:
+    """The spans collected while handling one message."""
 
     span: Span
     slot: ObservationSlot | Slot
     steps: list[Span] = field(default_factory=list)
-    """Kept until there is an answer: without one, nobody is told."""
-    is_answered: bool = False
+    """Step spans, buffered until a response is published. Without a response they are not exported."""
+    has_response: bool = False
 
 
-_work: ContextVar[_Work | None] = ContextVar("work", default=None)
+_current_trace: ContextVar[_MessageTrace | None] = ContextVar("work", default=None)
 
 
 @dataclass(slots=True)
 class AgentSpans:
-    """What one agent tells its collector."""
+    """Creates and exports one agent's trace spans."""
 
     operator: Address
-    tracer: Tracer = NOBODY
-    _told: BoundedCache[ObservationSlot | Slot, set[Outcome]] = field(
-        default_factory=lambda: BoundedCache(MAX_TOLD)
+    tracer: Tracer = NOOP_TRACER
+    _exported_outcomes: BoundedCache[ObservationSlot | Slot, set[Outcome]] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACED_SLOTS)
     )
 
-    def heard(self, message: Message, traceparent: str | None) -> None:
-        """From here on, this task works on this message."""
-        if self.tracer is NOBODY:
+    def start_message(self, message: Message, traceparent: str | None) -> None:
+        """Start a span for the message and make it current for this task."""
+        if self.tracer is NOOP_TRACER:
             return
         execution = message.slot.execution_id
-        if not self.tracer.follows(execution):
-            _work.set(None)
+        if not self.tracer.is_sampled(execution):
+            _current_trace.set(None)
             return
-        parent = SpanContext.of_peer(traceparent, execution)
-        attributes = about(message.slot) | {"hourglass.operator": str(self.operator)}
-        whole = Span(f"answer {type(message).__name__}", SpanContext.new(execution), parent, attributes)
-        _work.set(_Work(whole, message.slot))
+        parent = SpanContext.from_traceparent(traceparent, execution)
+        attributes = slot_attributes(message.slot) | {"hourglass.operator": str(self.operator)}
+        message_span = Span(
+            f"answer {type(message).__name__}", SpanContext.new(execution), parent, attributes
+        )
+        _current_trace.set(_MessageTrace(message_span, message.slot))
 
-    def step_ended(self, name: str, began: float, reason: Reason | None) -> None:
-        """A step has ended; `reason`: why it failed."""
-        work = _work.get()
-        if work is not None and name not in UNTOLD:
+    def record_step(self, name: str, began: float, reason: Reason | None) -> None:
+        """Record the span of a finished step. `reason` is set if the step failed."""
+        work = _current_trace.get()
+        if work is not None and name not in UNTRACED_STEPS:
             done = work.span.child(name)
-            done.began, done.ended, done.reason = began, done.began, reason
+            done.started_at, done.ended, done.reason = began, done.started_at, reason
             work.steps.append(done)
 
-    def publishing(self, answer: Observation | Attestation | Refusal) -> AbstractContextManager[str | None]:
-        """Around the publishing of an answer; gives the `traceparent` that goes with it."""
-        work = _work.get()
-        is_told = work is not None and self._is_news(work, answer)
-        return self._telling(work, answer) if work is not None and is_told else nullcontext()
+    def publishing(self, response: Observation | Attestation | Refusal) -> AbstractContextManager[str | None]:
+        """Return a context manager that traces the publishing of a response and yields its `traceparent` header."""
+        work = _current_trace.get()
+        should_export = work is not None and self._is_new_outcome(work, response)
+        return self._trace_publish(work, response) if work is not None and should_export else nullcontext()
 
     @contextmanager
-    def _telling(self, work: _Work, answer: Observation | Attestation | Refusal) -> Iterator[str]:
-        last = work.span.child(f"publish {type(answer).__name__}")
-        if isinstance(answer, Refusal):
-            last.reason = reason_by_code(answer.reason_code)
-            if not work.is_answered:
+    def _trace_publish(
+        self, work: _MessageTrace, response: Observation | Attestation | Refusal
+    ) -> Iterator[str]:
+        last = work.span.child(f"publish {type(response).__name__}")
+        if isinstance(response, Refusal):
+            last.reason = reason_by_code(response.reason_code)
+            if not work.has_response:
                 work.span.reason = last.reason
         try:
-            with step(self.tracer, last):
+            with report_span(self.tracer, last):
                 yield last.context.traceparent
         finally:
-            if not work.is_answered:
-                work.is_answered = True
-                for one in (*work.steps, work.span):
-                    self.tracer.tell(one)
+            if not work.has_response:
+                work.has_response = True
+                for span in (*work.steps, work.span):
+                    self.tracer.export(span)
 
-    def _is_news(self, work: _Work, answer: Observation | Attestation | Refusal) -> bool:
+    def _is_new_outcome(self, work: _MessageTrace, response: Observation | Attestation | Refusal) -> bool:
         last = (work.steps[-1].name, work.steps[-1].reason) if work.steps else ()
-        said = answer.reason_code if isinstance(answer, Refusal) else None
-        outcome = (work.span.name, *last, type(answer), said)
-        told = self._told.setdefault(work.slot, set())
-        is_news = outcome not in told
-        told.add(outcome)
-        return is_news
+        reason_code = response.reason_code if isinstance(response, Refusal) else None
+        outcome = (work.span.name, *last, type(response), reason_code)
+        exported = self._exported_outcomes.setdefault(work.slot, set())
+        is_new = outcome not in exported
+        exported.add(outcome)
+        return is_new

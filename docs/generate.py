@@ -1,4 +1,7 @@
-"""Writes the parts of the documentation that are the code's own words, for `make docs`; a test proves them current."""
+"""Regenerates the documentation pages and deployment files that are derived from the code.
+
+`make docs` runs this script, and a test checks that the committed files are up to date.
+"""
 
 import sys
 from pathlib import Path
@@ -46,7 +49,7 @@ PAGES = {
     "../deploy/helm/hourglass/Chart.yaml": version.helm_chart,
     "operators/kubernetes.md": version.kubernetes_guide,
     **{f"reference/schemas/{kind.value}.json": configuration.schema(kind) for kind in SettingsKind},
-    **{f"reference/schemas/{node}-status.json": status.schema(node) for node in status.ANSWERS},
+    **{f"reference/schemas/{node}-status.json": status.schema(node) for node in status.RESPONSE_TYPES},
     **{f"../deploy/nats/{name}": write for name, write in servers.pages().items()},
 }
 

@@ -1,16 +1,17 @@
-"""The journal as an interchange file: one JSON object that carries all of an operator's memory to another machine.
+"""The journal's interchange format: one JSON object that moves an operator's signing history to another machine.
 
-What EIP-3076 is for validators, this is for operators: whoever moves a key moves the file with it, and no slot can be
-signed differently on the other side. It holds whole signatures, so that repeated requests are answered as before.
+The format serves the same purpose as EIP-3076 does for validators. Moving the file together with the key prevents the
+new machine from signing a different result for a slot. The file holds complete signatures, so repeated requests get the
+same responses as before.
 
     {"version": 1, "operator": "0x…", "watermark": 1700000000, "alive": 1700000012,
      "attestations": [{"digest": "0x…", "message": "0x…"}, …],
      "observations": [{"message": "0x…"}, …],
      "past": [{"execution": "0x…", "phase": 0, "attempt": 1}, …]}
 
-`message` is the attestation or observation as it travels (messages.wire), in hexadecimal; `past` are the attempts in
-which something was signed that the journal has forgotten. A reader merges: what it has
-stays, what is new is added, and a digest that contradicts its own ends the import before anything is written.
+`message` is the hex-encoded wire form (`messages.wire`) of the attestation or observation. `past` lists the attempts
+whose signatures have been pruned. An import is a merge: existing entries stay and new entries are added. A conflicting
+digest aborts the import before anything is written.
 """
 
 import json
@@ -20,7 +21,7 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from agent.journal.port import JournalEntry, MergeableJournal, PastAttempt, SlotJournal
+from agent.journal.port import JournalEntry, MergeableJournal, PrunedAttempt, SlotJournal
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
 from hourglass.settings.types import StrictModel
@@ -40,19 +41,19 @@ from messages.wire import decode, encode
 VERSION = 1
 Number = Annotated[int, Field(ge=0, lt=2**32)]
 Time = Number
-"""Both that a journal has only ever rise: one that no chain will reach would stay for good."""
+"""A bounded chain time. The journal's watermark and heartbeat never decrease, so an absurd value would be permanent."""
 
 
 @dataclass(frozen=True, slots=True)
-class JournalPage:
-    """All that one journal holds; from one on disk it can be gone through once."""
+class JournalContents:
+    """The full contents of a journal. When read from disk, the iterables can be consumed only once."""
 
     operator: Address
     watermark: ChainTime
     alive: ChainTime | None
     entries: Iterable[JournalEntry]
     observations: Iterable[Observation]
-    past: Iterable[PastAttempt] = ()
+    past: Iterable[PrunedAttempt] = ()
 
 
 class _Attestation(StrictModel):
@@ -64,132 +65,134 @@ class _Observation(StrictModel):
     message: str
 
 
-class _Past(StrictModel):
+class _PrunedAttempt(StrictModel):
     execution: str
     phase: Number
     attempt: Number
 
 
-class _File(StrictModel):
+class _InterchangeFile(StrictModel):
     version: int
     operator: str
     watermark: Time
     alive: Time | None
     attestations: tuple[_Attestation, ...]
     observations: tuple[_Observation, ...]
-    past: tuple[_Past, ...] = ()
+    past: tuple[_PrunedAttempt, ...] = ()
 
 
-def encode_journal(page: JournalPage) -> Iterator[bytes]:
-    """The file, an entry at a time: a journal may be larger than memory. The same journal gives the same bytes."""
+def encode_journal(contents: JournalContents) -> Iterator[bytes]:
+    """Encode the interchange file deterministically, one entry at a time, because a journal may not fit in memory."""
     fields = {
         "version": VERSION,
-        "operator": str(page.operator),
-        "watermark": page.watermark,
-        "alive": page.alive,
+        "operator": str(contents.operator),
+        "watermark": contents.watermark,
+        "alive": contents.alive,
     }
     yield json.dumps(fields).removesuffix("}").encode()
     attested = (
-        {"digest": "0x" + one.digest.hex(), "message": "0x" + encode(one.attestation).hex()}
-        for one in page.entries
+        {"digest": "0x" + entry.digest.hex(), "message": "0x" + encode(entry.attestation).hex()}
+        for entry in contents.entries
     )
-    observed = ({"message": "0x" + encode(one).hex()} for one in page.observations)
-    yield from _listed("attestations", attested)
-    yield from _listed("observations", observed)
+    observed = ({"message": "0x" + encode(observation).hex()} for observation in contents.observations)
+    yield from _encode_list("attestations", attested)
+    yield from _encode_list("observations", observed)
     past = (
         {"execution": "0x" + execution.hex(), "phase": phase, "attempt": attempt}
-        for execution, phase, attempt in page.past
+        for execution, phase, attempt in contents.past
     )
-    yield from _listed("past", past)
+    yield from _encode_list("past", past)
     yield b"}\n"
 
 
-def _listed(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
+def _encode_list(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
     yield f',\n"{name}": ['.encode()
-    for place, one in enumerate(entries):
-        yield (b",\n" if place else b"\n") + json.dumps(one).encode()
+    for index, entry in enumerate(entries):
+        yield (b",\n" if index else b"\n") + json.dumps(entry).encode()
     yield b"]"
 
 
-def decode_journal(data: bytes) -> JournalPage:
-    """From a file. Raises DecodeError(MALFORMED)."""
+def decode_journal(data: bytes) -> JournalContents:
+    """Parse an interchange file. Raises DecodeError(MALFORMED)."""
     try:
-        file = _File.model_validate_json(data)
+        file = _InterchangeFile.model_validate_json(data)
         if file.version != VERSION:
-            raise ValueError(f"it has version {file.version}, this release reads {VERSION}")
+            raise ValueError(f"the file has version {file.version}, but this release reads version {VERSION}")
         operator = Address.parse(file.operator)
-        entries = tuple(_entry(one, operator) for one in file.attestations)
-        observations = tuple(_observation(one, operator) for one in file.observations)
-        past = tuple(map(_past, file.past))
+        entries = tuple(_parse_entry(entry, operator) for entry in file.attestations)
+        observations = tuple(_parse_observation(entry, operator) for entry in file.observations)
+        past = tuple(map(_parse_pruned_attempt, file.past))
     except ValidationError as error:
         first = error.errors()[0]
-        where = ".".join(str(one) for one in first["loc"])
+        where = ".".join(str(part) for part in first["loc"])
         raise DecodeError(Reason.MALFORMED, f"{where or 'The file'}: {first['msg']}.") from error
     except DecodeError:
         raise
     except ValueError as error:
         raise DecodeError(Reason.MALFORMED, f"{error}.") from error
     alive = None if file.alive is None else ChainTime(file.alive)
-    return JournalPage(operator, ChainTime(file.watermark), alive, entries, observations, past)
+    return JournalContents(operator, ChainTime(file.watermark), alive, entries, observations, past)
 
 
-def merge(page: JournalPage, into: MergeableJournal) -> int:
-    """Add what it does not have; how many entries that were. On disk, then: all of it, or nothing.
+def merge(contents: JournalContents, into: MergeableJournal) -> int:
+    """Atomically add the entries that the target journal lacks, and return the number of attestations added.
 
-    Raises SignerError(WOULD_EQUIVOCATE) if both have signed in one slot, and differently.
+    Raises SignerError(WOULD_EQUIVOCATE) if the two journals hold different digests for the same slot.
     """
     new: list[JournalEntry] = []
-    for one in page.entries:
-        kept = into.attestation(one.attestation.slot)
-        if kept is None:
-            new.append(one)
-        elif kept.digest != one.digest:
-            slot = one.attestation.slot
+    for entry in contents.entries:
+        existing = into.attestation(entry.attestation.slot)
+        if existing is None:
+            new.append(entry)
+        elif existing.digest != entry.digest:
+            slot = entry.attestation.slot
             raise SignerError(
                 Reason.WOULD_EQUIVOCATE,
-                f"Both journals have signed in execution 0x{slot.execution_id.hex()}, phase {slot.phase_index}, "
-                f"attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}, and not the same.",
+                f"The two journals hold conflicting signatures for execution 0x{slot.execution_id.hex()}, phase "
+                f"{slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}.",
             )
-    into.record_all(new, page.observations, page.alive or ChainTime(0), page.watermark, page.past)
+    into.record_all(
+        new, contents.observations, contents.alive or ChainTime(0), contents.watermark, contents.past
+    )
     return len(new)
 
 
-def page_of(
+def journal_contents(
     operator: Address,
     journal: SlotJournal,
     entries: Iterable[JournalEntry],
     observations: Iterable[Observation],
-    past: Iterable[PastAttempt] = (),
-) -> JournalPage:
-    """A journal's whole content."""
-    return JournalPage(operator, journal.watermark, journal.alive, entries, observations, past)
+    past: Iterable[PrunedAttempt] = (),
+) -> JournalContents:
+    """Combine a journal's entries with its watermark and last heartbeat for export."""
+    return JournalContents(operator, journal.watermark, journal.alive, entries, observations, past)
 
 
-def _entry(one: _Attestation, operator: Address) -> JournalEntry:
-    message = decode(_bytes(one.message))
+def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:
+    message = decode(_parse_hex(entry.message))
     if not isinstance(message, Attestation) or message.operator != operator:
         raise ValueError(f"an entry is not an attestation by {operator}")
-    digest = _bytes(one.digest)
+    digest = _parse_hex(entry.digest)
     if len(digest) != 32:
-        raise ValueError("a digest has 32 bytes")
+        raise ValueError("a digest must be 32 bytes long")
     return JournalEntry(Digest(digest), message)
 
 
-def _observation(one: _Observation, operator: Address) -> Observation:
-    message = decode(_bytes(one.message))
+def _parse_observation(entry: _Observation, operator: Address) -> Observation:
+    message = decode(_parse_hex(entry.message))
     if not isinstance(message, Observation) or message.operator != operator:
         raise ValueError(f"an entry is not an observation by {operator}")
     return message
 
 
-def _past(one: _Past) -> PastAttempt:
-    execution = _bytes(one.execution)
+def _parse_pruned_attempt(entry: _PrunedAttempt) -> PrunedAttempt:
+    execution = _parse_hex(entry.execution)
     if len(execution) != WORD_BYTES:
-        raise ValueError(f"an execution's id has {WORD_BYTES} bytes")
-    return ExecutionId(execution), PhaseIndex(one.phase), Attempt(one.attempt)
+        raise ValueError(f"an execution ID must be {WORD_BYTES} bytes long")
+    return ExecutionId(execution), PhaseIndex(entry.phase), Attempt(entry.attempt)
 
 
-def _bytes(text: str) -> bytes:
+def _parse_hex(text: str) -> bytes:
     if not text.startswith("0x"):
-        raise ValueError("bytes are hexadecimal with 0x")
+        raise ValueError("bytes must be hexadecimal with a 0x prefix")
     return bytes.fromhex(text[2:])

@@ -1,7 +1,7 @@
-"""A journal as somebody sees it who must not touch it: it may be a running agent's.
+"""Inspects a journal read-only, which is safe even if an agent is using it.
 
-A reader holds SQLite's shared lock for as long as it takes to read two rows, and waits for nobody. What an agent holds
-while it runs keeps readers out, which tells that it runs.
+The reader holds SQLite's shared lock only long enough to read two rows, and never waits for a lock. A running agent
+holds an exclusive lock, so a busy database means that the journal is in use.
 """
 
 import sqlite3
@@ -9,71 +9,78 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from agent.journal.sqlite import MARK_SUFFIX, SCHEMA_VERSION, is_doubtful, undo_of
+from agent.journal.sqlite import MARK_SUFFIX, SCHEMA_VERSION, may_be_outdated, rollback_file_of
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
-FIRST_WITH_TIMES = 2
-"""The schema that has them; an agent brings earlier ones up to date."""
+FIRST_SCHEMA_WITH_TIMES = 2
+"""The first schema version that has the `times` table. An agent migrates older journals at startup."""
 
 
 @dataclass(frozen=True, slots=True)
-class JournalSeen:
-    """What can be known without opening it as its own."""
+class JournalState:
+    """The state of a journal, as far as a read-only inspection can determine it."""
 
     in_use: bool = False
-    """A process has it open: then nothing else is known."""
-    cut_short: bool = False
-    """Its last process ended in the middle of a write, which the next one undoes: until then nothing else is known."""
+    """True if a process has the journal open. The other fields are then unknown."""
+    has_interrupted_write: bool = False
+    """True if a write was interrupted. The next agent start rolls it back; until then the other fields are unknown."""
     commits: int = 0
     alive: ChainTime | None = None
-    """The latest chain time at which it is known to have been in use; None: not known."""
-    is_doubtful: bool = False
-    """It lacks its mark, or was moved while it was open: it may be any copy."""
+    """The chain time of the journal's latest heartbeat, or None if unknown."""
+    may_be_outdated: bool = False
+    """True if the journal has no high-water mark or was moved while open, so it may be an outdated copy."""
 
 
-def look_at_journal(path: Path) -> JournalSeen | None:
-    """None if there is none yet.
+def inspect_journal(path: Path) -> JournalState | None:
+    """Inspect the journal at `path`. Return None if it does not exist yet.
 
-    Raises SignerError(JOURNAL_UNAVAILABLE) for one that an agent would refuse: damaged, older than its mark, or gone
-    while its mark is there.
+    Raises SignerError(JOURNAL_UNAVAILABLE) if an agent would reject the journal: it is corrupt, is behind its
+    high-water mark, or is missing although its mark exists.
     """
     try:
         mark = path.with_name(path.name + MARK_SUFFIX)
-        said = mark.read_text("ascii") if mark.exists() else ""
-        marked = int(said or "0")
+        mark_text = mark.read_text("ascii") if mark.exists() else ""
+        marked_commits = int(mark_text or "0")
         if not path.exists():
-            if not marked:
+            if not marked_commits:
                 return None
-            detail = f"{path} is gone, and its mark says that it had {marked} commits."
+            detail = f"{path} is missing, but its high-water mark records {marked_commits} commits."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
-        seen = _read(path)
+        state = _read(path)
     except sqlite3.Error as error:
         match getattr(error, "sqlite_errorcode", None):
             case sqlite3.SQLITE_BUSY:
-                return JournalSeen(in_use=True)
+                return JournalState(in_use=True)
             case sqlite3.SQLITE_READONLY_ROLLBACK:
-                return JournalSeen(cut_short=True)
+                return JournalState(has_interrupted_write=True)
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
     except (OSError, ValueError) as error:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
-    if seen.commits < marked:
+    if state.commits < marked_commits:
         detail = (
-            f"{path} has {seen.commits} commits, its mark says {marked}: an older copy was put in its place."
+            f"{path} has {state.commits} commits, but its high-water mark records {marked_commits}: "
+            "the journal was replaced by an older copy."
         )
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
-    # An agent believes it as little.
-    return replace(seen, alive=None, is_doubtful=True) if is_doubtful(said, undo_of(path).exists()) else seen
+    # Discard the heartbeat of a possibly outdated journal, as an agent would.
+    return (
+        replace(state, alive=None, may_be_outdated=True)
+        if may_be_outdated(mark_text, rollback_file_of(path).exists())
+        else state
+    )
 
 
-def _read(path: Path) -> JournalSeen:
+def _read(path: Path) -> JournalState:
     with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", timeout=0, uri=True)) as reader:
         (version,) = reader.execute("PRAGMA user_version").fetchone()
         if version > SCHEMA_VERSION:
-            raise ValueError(f"it has schema {version}, this release reads {SCHEMA_VERSION}")
+            raise ValueError(
+                f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}"
+            )
         (commits,) = reader.execute("SELECT commits FROM generation").fetchone()
         alive = None
-        if version >= FIRST_WITH_TIMES:
+        if version >= FIRST_SCHEMA_WITH_TIMES:
             (alive,) = reader.execute("SELECT alive FROM times").fetchone()
-        return JournalSeen(commits=commits, alive=alive)
+        return JournalState(commits=commits, alive=alive)

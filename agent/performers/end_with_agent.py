@@ -1,7 +1,7 @@
-"""Runs one command, and ends it and all that it started when standard input closes.
+"""A wrapper that runs a command and terminates its process group when standard input closes.
 
-The agent holds the other end. However the agent ends, its end closes with it, and no performer stays behind that
-would hold the port against the next one.
+The agent holds the other end of the pipe, which closes however the agent exits. An orphaned performer therefore cannot
+keep the port that its successor needs.
 """
 
 import contextlib
@@ -14,34 +14,34 @@ import time
 
 GRACE_S = 5.0
 NOT_STARTED = 127
-"""What shells say of a command that cannot be run."""
+"""The exit code that shells use for a command that cannot be run."""
 
 
-def _signal(group: int, which: signal.Signals) -> None:
+def _signal_group(group: int, signal_number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(group, which)
+        os.killpg(group, signal_number)
 
 
-def _end_when_let_go(child: "subprocess.Popen[bytes]") -> None:
+def _terminate_on_stdin_close(child: "subprocess.Popen[bytes]") -> None:
     while os.read(sys.stdin.fileno(), 1024):
         pass
-    _signal(child.pid, signal.SIGTERM)
+    _signal_group(child.pid, signal.SIGTERM)
     time.sleep(GRACE_S)
-    _signal(child.pid, signal.SIGKILL)
+    _signal_group(child.pid, signal.SIGKILL)
 
 
 def main(command: list[str]) -> int:
-    """Its exit code; of one that a signal ended, 128 and the signal's number."""
+    """Run the command and return its exit code, or 128 plus the signal number if a signal killed it."""
     try:
         child = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
     except OSError as error:
         sys.stderr.write(f"{command[0]}: {error.strerror}\n")
         return NOT_STARTED
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: _signal(child.pid, signal.SIGTERM))
-    threading.Thread(target=_end_when_let_go, args=(child,), daemon=True).start()
+        signal.signal(number, lambda *_: _signal_group(child.pid, signal.SIGTERM))
+    threading.Thread(target=_terminate_on_stdin_close, args=(child,), daemon=True).start()
     code = child.wait()
-    _signal(child.pid, signal.SIGKILL)
+    _signal_group(child.pid, signal.SIGKILL)
     return code if code >= 0 else 128 - code
 
 

@@ -1,4 +1,4 @@
-"""Offers Python handlers as a gRPC performer, as stock Hourglass drives one: plain tasks, and phases."""
+"""Serves Python handlers for tasks and phases as a gRPC performer that upstream Hourglass can call."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -12,7 +12,7 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from agent.performers.grpc import MAX_MESSAGE_BYTES, SERVICE, payload_fields
 from agent.performers.grpc_statuses import REASON_KEY
-from agent.performers.port import Performer, Work
+from agent.performers.port import Performer, PerformerCall
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
@@ -30,7 +30,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phase_payload import PhasePayload, UnsupportedVersionError, is_phase, task_id
 from hourglass.workflow.phases import PhaseType
 
-STATUS = {
+STATUS_BY_REASON = {
     Reason.UNKNOWN_WORKFLOW: grpc.StatusCode.NOT_FOUND,
     Reason.HANDLER_TIMED_OUT: grpc.StatusCode.DEADLINE_EXCEEDED,
     Reason.HANDLER_WRONG_TYPE: grpc.StatusCode.FAILED_PRECONDITION,
@@ -38,12 +38,14 @@ STATUS = {
     Reason.RESULT_TOO_LARGE: grpc.StatusCode.OUT_OF_RANGE,
     Reason.PERFORMER_CRASHED: grpc.StatusCode.ABORTED,
 }
-"""Not those that stock Hourglass repeats (UNAVAILABLE, INTERNAL, RESOURCE_EXHAUSTED): to ask again would not help."""
-OTHERWISE = grpc.StatusCode.UNKNOWN
+"""The gRPC status for each failure reason. These avoid the codes that upstream Hourglass retries (UNAVAILABLE,
+INTERNAL, RESOURCE_EXHAUSTED), because a retry would not help.
+"""
+DEFAULT_STATUS = grpc.StatusCode.UNKNOWN
 OPTIONS = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
-    # Two servers must not share a port and take half of the tasks each.
+    # Disable port sharing, which would silently split tasks between two servers.
     ("grpc.so_reuseport", 0),
 )
 
@@ -55,15 +57,15 @@ log = structlog.get_logger(__name__)
 async def serving(
     performer: Performer, listen: str, timeout_s: float, grace_s: float = 10.0
 ) -> AsyncIterator[int]:
-    """Serve at host:port until the context is left; the port. What is under way then has `grace_s` to end.
+    """Serve on host:port for the duration of the context, and yield the port. On exit, calls get `grace_s` to finish.
 
-    `timeout_s`: the longest that a handler may take; a caller's deadline may end it sooner. Raises
-    ConfigError(INVALID_CONFIG) if nothing can listen there.
+    `timeout_s` is a handler's maximum run time; the caller's deadline can shorten it. Raises
+    ConfigError(INVALID_CONFIG) if the server cannot listen on the address.
     """
     server = grpc.aio.server(options=OPTIONS)
     methods = {
-        "ExecuteTask": _method(partial(_execute_task, performer, timeout_s), TaskRequest),
-        "StartSync": _method(_start_sync, StartSyncRequest),
+        "ExecuteTask": _unary_handler(partial(_execute_task, performer, timeout_s), TaskRequest),
+        "StartSync": _unary_handler(_start_sync, StartSyncRequest),
     }
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, methods)])
     state = health.aio.HealthServicer()
@@ -71,7 +73,7 @@ async def serving(
     try:
         port = server.add_insecure_port(listen)
     except RuntimeError as error:
-        raise ConfigError(Reason.INVALID_CONFIG, f"Nothing can listen at {listen}.") from error
+        raise ConfigError(Reason.INVALID_CONFIG, f"The performer cannot listen on {listen}.") from error
     await server.start()
     try:
         for name in ("", SERVICE):
@@ -83,20 +85,20 @@ async def serving(
 
 
 async def _execute_task(
-    performer: Performer, longest_s: float, request: TaskRequest, context: Context
+    performer: Performer, max_timeout_s: float, request: TaskRequest, context: Context
 ) -> TaskResponse:
-    left_s = cast("float | None", context.time_remaining())
-    timeout_s = longest_s if left_s is None else min(longest_s, left_s)
+    remaining_s = cast("float | None", context.time_remaining())
+    timeout_s = max_timeout_s if remaining_s is None else min(max_timeout_s, remaining_s)
     try:
-        work = work_of(request)
+        work = parse_task_request(request)
         result = require_no_secret(await performer.perform(work, timeout_s), work.public_inputs)
     except UnsupportedVersionError as error:
-        await _refuse(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
+        await _abort(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
     except ValueError as error:
         await context.abort(grpc.StatusCode.INVALID_ARGUMENT, f"{error}.")
     except HandlerError as error:
         log.warning(error.reason.summary, reason=error.reason.code, detail=error.detail)
-        await _refuse(context, STATUS.get(error.reason, OTHERWISE), error.reason, error.detail)
+        await _abort(context, STATUS_BY_REASON.get(error.reason, DEFAULT_STATUS), error.reason, error.detail)
     return TaskResponse(task_id=request.task_id, result=result)
 
 
@@ -104,21 +106,21 @@ async def _start_sync(request: StartSyncRequest, context: Context) -> StartSyncR
     return StartSyncResponse()
 
 
-def work_of(request: TaskRequest) -> Work:
-    """What is asked for. Raises ValueError for a request that is none.
+def parse_task_request(request: TaskRequest) -> PerformerCall:
+    """Convert a gRPC request to a performer call. Raises ValueError if the request is malformed.
 
-    Nobody says who runs a plain task and until when: its operator is the zero address, its deadline 0.
+    A TaskMailbox task request carries no operator or deadline, so the zero address and 0 are used.
     """
-    which, payload = bytes(request.task_id), bytes(request.payload)
+    raw_task_id, payload = bytes(request.task_id), bytes(request.payload)
     try:
-        digest = bytes.fromhex(which.decode("ascii").removeprefix("0x"))
+        digest = bytes.fromhex(raw_task_id.decode("ascii").removeprefix("0x"))
     except ValueError as error:
         raise ValueError("the task id is not hexadecimal") from error
-    if task_id(digest) != which.lower() or len(digest) != WORD_BYTES:
-        raise ValueError("the task id is not 0x and the hexadecimal digits of 32 bytes")
+    if task_id(digest) != raw_task_id.lower() or len(digest) != WORD_BYTES:
+        raise ValueError("the task id must be 0x followed by 32 bytes in hexadecimal")
     if is_phase(payload):
-        return Work(**payload_fields(PhasePayload.decode(payload)))
-    return Work(
+        return PerformerCall(**payload_fields(PhasePayload.decode(payload)))
+    return PerformerCall(
         definition_hash=bytes(WORD_BYTES),
         execution_id=ExecutionId(digest),
         phase_index=PhaseIndex(0),
@@ -136,12 +138,12 @@ def work_of(request: TaskRequest) -> Work:
     )
 
 
-async def _refuse(context: Context, code: grpc.StatusCode, reason: Reason, detail: str) -> NoReturn:
+async def _abort(context: Context, code: grpc.StatusCode, reason: Reason, detail: str) -> NoReturn:
     context.set_trailing_metadata(((REASON_KEY, reason.code),))
     await context.abort(code, f"{reason.summary} {redact(detail)}".strip())
 
 
-def _method(
+def _unary_handler(
     call: Callable[[Any, Any], Awaitable[Message]], request: Any
 ) -> "grpc.RpcMethodHandler[Any, Any]":
     return grpc.unary_unary_rpc_method_handler(

@@ -1,4 +1,4 @@
-"""What a gRPC status means for the work: the reason that an operator sees."""
+"""Maps the gRPC status of a failed performer call to the reason code that the operator sees."""
 
 import grpc
 
@@ -7,8 +7,8 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.secrets.redaction import truncate
 
 REASON_KEY = "hourglass-reason"
-"""Trailing metadata: why, in words of `hourglass.reasons`, where this project's own server says no."""
-SAID_BY_PERFORMERS = frozenset(
+"""The trailing metadata key in which this project's gRPC server sends a reason code from `hourglass.reasons`."""
+PERFORMER_REASONS = frozenset(
     {
         Reason.UNKNOWN_WORKFLOW,
         Reason.HANDLER_FAILED,
@@ -20,29 +20,31 @@ SAID_BY_PERFORMERS = frozenset(
         Reason.PERFORMER_UNSUITED,
     }
 )
-SHOWN_CHARACTERS = 2_000
+MAX_MESSAGE_LENGTH = 2_000
 
 
-def problem_of(error: grpc.aio.AioRpcError) -> str:
-    """Why it is not there. Raises HandlerError(PERFORMER_UNSUITED) if waiting will not help."""
+def describe_probe_error(error: grpc.aio.AioRpcError) -> str:
+    """Describe a failed health check or StartSync call. Raises HandlerError(PERFORMER_UNSUITED) if access is denied."""
     match error.code():
         case grpc.StatusCode.UNAUTHENTICATED | grpc.StatusCode.PERMISSION_DENIED:
-            raise failure_of(error) from None
+            raise to_handler_error(error) from None
         case code:
-            return f"{code.name}, {shown(error.details() or '')}"
+            return f"{code.name}, {sanitize(error.details() or '')}"
 
 
-def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
-    """What a status means for the work. Raised without its cause: gRPC's errors spell out all that was sent."""
-    code, said = error.code(), error.details() or ""
-    detail = f"{code.name}, {shown(said)}"
+def to_handler_error(error: grpc.aio.AioRpcError) -> HandlerError:
+    """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can quote the request."""
+    code, message = error.code(), error.details() or ""
+    detail = f"{code.name}, {sanitize(message)}"
     for key, value in error.trailing_metadata() or ():
         reason = reason_by_code(str(value)) if key == REASON_KEY else None
-        if reason in SAID_BY_PERFORMERS and reason is not None:
-            return HandlerError(reason, shown(said))
+        if reason in PERFORMER_REASONS and reason is not None:
+            return HandlerError(reason, sanitize(message))
     match code:
         case grpc.StatusCode.UNAVAILABLE:
-            return HandlerError(Reason.PERFORMER_CRASHED, f"It may have begun: {detail}")
+            return HandlerError(
+                Reason.PERFORMER_CRASHED, f"The performer may have started the task: {detail}"
+            )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return HandlerError(Reason.HANDLER_TIMED_OUT, detail)
         case (
@@ -51,12 +53,12 @@ def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
             | grpc.StatusCode.PERMISSION_DENIED
         ):
             return HandlerError(Reason.PERFORMER_UNSUITED, detail)
-        case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in said:
+        case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in message:
             return HandlerError(Reason.RESULT_TOO_LARGE, detail)
         case _:
             return HandlerError(Reason.HANDLER_FAILED, detail)
 
 
-def shown(text: str) -> str:
+def sanitize(text: str) -> str:
     """Return a foreign process's text without known secrets, and short enough for a log."""
-    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
+    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, MAX_MESSAGE_LENGTH))

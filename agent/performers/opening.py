@@ -1,4 +1,4 @@
-"""Opens what the agent's configuration names: Python workflows, a gRPC performer, or both."""
+"""Opens the performers in the agent's configuration: Python workflows, a gRPC performer, or both."""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -8,7 +8,7 @@ from pathlib import Path
 from agent.config import AgentConfig
 from agent.performers.code_files import CodeFiles
 from agent.performers.config import PerformerConfig
-from agent.performers.port import Performer, Reduction, Work
+from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError
@@ -22,55 +22,61 @@ from hourglass.workflow.trigger_conditions import Condition
 async def open_performer(
     config: AgentConfig, operator: Address, files: CodeFiles | None = None
 ) -> AsyncIterator[Performer]:
-    """Everything that runs the AVS's code for this operator; what was started ends with the context.
+    """Open one performer that routes to all of the configured AVS code. Launched processes are stopped on exit.
 
-    `files`: follows those of the workflows.
+    If `files` is given, it watches the workflows' source files.
 
-    Raises ConfigError for a workflow that does not load, for two handlers of tasks, and without the extra `grpc`.
+    Raises ConfigError if a workflow fails to load, if there are two task handlers, or if the `grpc` extra is needed but
+    missing.
     """
     async with AsyncExitStack() as stack:
-        foreign = None
+        grpc_performer = None
         if config.performer is not None:
-            foreign = await stack.enter_async_context(_open_foreign(config.performer, operator))
+            grpc_performer = await stack.enter_async_context(_open_grpc_performer(config.performer, operator))
         pythons = await stack.enter_async_context(
             open_workflows(config.workflows, config.handler_environment)
         )
-        answering = [one for one in pythons if one.answers_tasks]
-        if foreign is not None and answering:
+        with_task_handler = [python for python in pythons if python.has_task_handler]
+        if grpc_performer is not None and with_task_handler:
             raise ConfigError(
                 Reason.INVALID_CONFIG,
-                "Plain tasks go to the `performer`, and one of the `workflows` has a handler for them: remove one.",
+                "TaskMailbox tasks go to the `performer`, but one of the `workflows` also has a task handler: "
+                "remove one.",
             )
-        if len(answering) > 1:
+        if len(with_task_handler) > 1:
             raise ConfigError(
-                Reason.INVALID_CONFIG, "Plain tasks have one handler, and several `workflows` have one."
+                Reason.INVALID_CONFIG, "Only one task handler is allowed, but several `workflows` have one."
             )
-        # The last in the row gets the plain tasks.
-        row: Performer = foreign if foreign is not None else (answering or pythons)[0]
+        # Build a routing chain. The last performer in the chain receives the TaskMailbox tasks.
+        performer: Performer = (
+            grpc_performer if grpc_performer is not None else (with_task_handler or pythons)[0]
+        )
         for python in pythons:
-            if python is not row:
-                row = RoutingPerformer(python, row)
+            if python is not performer:
+                performer = RoutingPerformer(python, performer)
         if files is not None:
-            files.takes_anything = foreign is not None
-            await stack.enter_async_context(files.following(pythons))
-        yield row
+            files.serves_any_definition = grpc_performer is not None
+            await stack.enter_async_context(files.watching(pythons))
+        yield performer
 
 
 @asynccontextmanager
 async def open_workflows(
     specs: Sequence[str], environment: Mapping[str, str]
 ) -> AsyncIterator[tuple[PythonPerformer, ...]]:
-    """One process for the files of each folder. Raises ConfigError for a workflow that does not load.
+    """Start one worker process per folder of workflow files. Raises ConfigError if a workflow fails to load.
 
-    A process imports a name once: of two releases side by side, each with modules of the same names, one would compute
-    with the other's.
+    Python imports each module name once per process. Two workflow versions with the same module names would otherwise
+    run each other's code.
     """
     async with AsyncExitStack() as stack:
-        starting = [PythonPerformer.start(own, environment) for own in _by_folder(specs)]
-        yield tuple([await stack.enter_async_context(one) for one in starting])
+        starting = [
+            PythonPerformer.start(folder_specs, environment) for folder_specs in _group_by_folder(specs)
+        ]
+        yield tuple([await stack.enter_async_context(context) for context in starting])
 
 
-def _by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
+def _group_by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
     folders: dict[Path | None, list[str]] = {}
     for spec in specs:
         where = spec.rpartition(":")[0] or spec
@@ -80,16 +86,16 @@ def _by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
 
 
 @asynccontextmanager
-async def _open_foreign(config: PerformerConfig, operator: Address) -> AsyncIterator[Performer]:
+async def _open_grpc_performer(config: PerformerConfig, operator: Address) -> AsyncIterator[Performer]:
     try:
         from agent.performers.grpc import GrpcPerformer
-        from agent.performers.restarts import launcher_of, supervised
+        from agent.performers.restarts import open_launcher, supervised
     except ImportError as error:
         detail = f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
     async with GrpcPerformer.open(config) as performer:
         if config.command or config.container is not None:
-            async with launcher_of(config, operator) as launch, supervised(launch, performer, config):
+            async with open_launcher(config, operator) as launch, supervised(launch, performer, config):
                 yield performer
         else:
             yield performer
@@ -97,43 +103,43 @@ async def _open_foreign(config: PerformerConfig, operator: Address) -> AsyncIter
 
 @dataclass(frozen=True, slots=True)
 class RoutingPerformer:
-    """Both in one agent.
+    """Routes calls between a Python performer and a fallback performer.
 
-    Phases go by the definition on-chain: to Python if one of its workflows compiles to it. Plain tasks go to the gRPC
-    performer, always: a workflow with a task handler of its own beside it is refused at the start.
+    A phase goes to the Python performer if one of its workflows compiles to the on-chain definition, and to the
+    fallback otherwise. TaskMailbox tasks always go to the fallback.
     """
 
     python: PythonPerformer
-    foreign: Performer
+    fallback: Performer
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Done by the performer that knows how."""
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
+        """Run the handler on the performer responsible for the phase or task."""
         return await self._performer_for(work).perform(work, timeout_s)
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Done by the phase's performer."""
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
+        """Run the `watch` function on the performer responsible for the phase."""
         return await self._performer_for(work).watch(work, timeout_s)
 
-    def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """Said by the phase's performer."""
-        return self._by_definition(definition).look_every_s(definition, phase_index)
+    def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
+        """Return the condition's polling interval from the performer responsible for the phase."""
+        return self._by_definition(definition).poll_interval_s(definition, phase_index)
 
-    async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Done by the phase's performer."""
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+        """Compute the condition on the performer responsible for the phase."""
         return await self._performer_for(work).condition(work, timeout_s)
 
     async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Done by the phase's performer."""
-        return await self._performer_for(work).first_accepted(work, place, events, timeout_s)
+        """Run the event filter on the performer responsible for the phase."""
+        return await self._performer_for(work).first_accepted(work, filter_index, events, timeout_s)
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """Done by the phase's performer."""
+        """Run the reducer on the performer responsible for the phase."""
         return await self._by_definition(reduction.definition_hash).reduce(reduction, timeout_s)
 
-    def _performer_for(self, work: Work) -> Performer:
-        return self.foreign if work.kind is ContractKind.TASK else self._by_definition(work.definition_hash)
+    def _performer_for(self, work: PerformerCall) -> Performer:
+        return self.fallback if work.kind is ContractKind.TASK else self._by_definition(work.definition_hash)
 
     def _by_definition(self, definition: bytes) -> Performer:
-        return self.python if definition in self.python.definition_hashes else self.foreign
+        return self.python if definition in self.python.definition_hashes else self.fallback

@@ -1,4 +1,4 @@
-"""The child process in which Python workflows run, and the agent's end of its pipes: see `agent.performers.python`."""
+"""The agent's handle to a Python worker process and its pipes. See `agent.performers.python`."""
 
 import asyncio
 import os
@@ -13,16 +13,22 @@ from typing import Any, cast
 import msgpack
 import structlog
 
-from agent.performers.avs_process import environment_with, finish_log, how_it_ended, log_lines, reader_of
+from agent.performers.avs_process import (
+    child_environment,
+    describe_exit,
+    finish_log,
+    log_lines,
+    open_pipe_reader,
+)
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReader, ChainSource, answered
+from hourglass.workflow.chain_reads import ChainReader, ChainSource, serve_chain_read
 
 WORKER = Path(__file__).with_name("python_worker.py")
 READ_BYTES = 65_536
-"""What a pipe holds."""
-LAST_WORDS_S = 0.1
-"""The time that a stuck process has to say where it is: that takes no turn of its loop."""
+"""Bytes read at a time, equal to the default capacity of a pipe."""
+STACK_DUMP_WAIT_S = 0.1
+"""Time for a stuck worker to dump its stack trace. The dump runs in a signal handler and needs no event loop."""
 
 Message = dict[str, Any]
 log = structlog.get_logger(__name__)
@@ -30,34 +36,34 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True, eq=False)
 class PythonProcess:
-    """One process that has the workflows loaded."""
+    """A worker process that has loaded the workflows."""
 
     process: asyncio.subprocess.Process
     requests: asyncio.StreamWriter
     answers: asyncio.StreamReader
-    answers_transport: asyncio.ReadTransport
+    responses_transport: asyncio.ReadTransport
     output: asyncio.Task[None]
     waiting: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
     alive: bool = True
-    """False as soon as its answers have ended, which may be before the process is reaped."""
-    killed_for: str = ""
-    """Why, if the agent has killed it."""
+    """False once the response pipe has closed, which can happen before the process is reaped."""
+    kill_reason: str = ""
+    """The reason why the agent killed the process, if it did."""
     _unsent: list[bytes] = field(default_factory=list)
     _unpacker: msgpack.Unpacker = field(default_factory=lambda: msgpack.Unpacker(max_buffer_size=0))
     _sources: dict[int, ChainSource] = field(default_factory=dict)
-    """Where each request's handler reads the chain."""
+    """The chain source that serves each request's reads, by request ID."""
     _reads: dict[int, set[asyncio.Task[None]]] = field(default_factory=dict)
-    """Each request's reads that are under way."""
+    """The chain reads in progress, by request ID."""
 
     def send(self, message: Message) -> None:
-        """A request, or the cancelling of one. What one turn of the loop sends is written at once."""
+        """Queue a message for the worker. Messages from one event loop iteration are written together."""
         data: bytes = msgpack.packb(message, use_bin_type=True)
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._write)
         self._unsent.append(data)
 
-    def ask(self, request: Message) -> asyncio.Future[Message]:
-        """Send a request; its answer to come."""
+    def request(self, request: Message) -> asyncio.Future[Message]:
+        """Send a request and return a future for its response."""
         future = self.waiting[request["id"]] = asyncio.get_running_loop().create_future()
         self.send(request)
         return future
@@ -69,7 +75,7 @@ class PythonProcess:
             self.requests.write(data)
 
     async def receive(self) -> Message | None:
-        """The next answer; None once there will be none."""
+        """Return the worker's next message, or None once the pipe has closed."""
         while (message := next(self._unpacker, None)) is None:
             try:
                 data = await self.answers.read(READ_BYTES)
@@ -80,8 +86,8 @@ class PythonProcess:
             self._unpacker.feed(data)
         return cast("Message", message)
 
-    async def hand_out(self) -> None:
-        """Give every answer to whoever waits for it, until the worker is gone."""
+    async def dispatch_responses(self) -> None:
+        """Dispatch the worker's responses and chain reads until it exits, then fail all pending requests."""
         while (message := await self.receive()) is not None:
             if "read" in message:
                 self._begin_read(message)
@@ -91,18 +97,18 @@ class PythonProcess:
                 future.set_result(message)
         self.alive = False
         with suppress(TimeoutError):
-            async with asyncio.timeout(LAST_WORDS_S):
+            async with asyncio.timeout(STACK_DUMP_WAIT_S):
                 await self.process.wait()
-        why = self.killed_for or how_it_ended(self.process.returncode)
+        exit_reason = self.kill_reason or describe_exit(self.process.returncode)
         for future in self.waiting.values():
             if not future.done():
-                future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, why))
+                future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, exit_reason))
         self.waiting.clear()
-        await self.end()
+        await self.close()
 
     @contextmanager
-    def reading(self, request: int, chain: ChainReader | None) -> Iterator[None]:
-        """Meanwhile the request's handler may read this chain. Its reads end with the context."""
+    def serving_reads(self, request: int, chain: ChainReader | None) -> Iterator[None]:
+        """Serve the request's chain reads for the duration of the context. Unfinished reads are cancelled on exit."""
         if chain is not None:
             self._sources[request] = chain.source
         try:
@@ -112,75 +118,79 @@ class PythonProcess:
             for task in self._reads.pop(request, ()):
                 task.cancel()
 
-    def _begin_read(self, question: Message) -> None:
-        if (source := self._sources.get(question["id"])) is not None:
-            task = asyncio.create_task(self._read(source, question))
-            tasks = self._reads.setdefault(question["id"], set())
+    def _begin_read(self, read_request: Message) -> None:
+        if (source := self._sources.get(read_request["id"])) is not None:
+            task = asyncio.create_task(self._read(source, read_request))
+            tasks = self._reads.setdefault(read_request["id"], set())
             tasks.add(task)
             task.add_done_callback(tasks.discard)
 
-    async def _read(self, source: ChainSource, question: Message) -> None:
+    async def _read(self, source: ChainSource, read_request: Message) -> None:
         try:
-            found = await answered(source, question["asked"])
+            found = await serve_chain_read(source, read_request["asked"])
         except Exception as error:
-            # Else the handler would wait for it until its time is over.
+            # Always respond, or the handler would wait for this read until it times out.
             log.exception("a handler's read of the chain failed")
             found = {"reason": Reason.HANDLER_FAILED.code, "detail": f"{type(error).__name__} in the agent."}
-        self.send({"kind": "read", "read": question["read"], "answer": found})
+        self.send({"kind": "read", "read": read_request["read"], "answer": found})
 
-    async def say_where_it_is(self) -> None:
-        """Into its output: the lines that its code is at."""
+    async def dump_stack(self) -> None:
+        """Signal the worker to print its current stack trace to its output."""
         with suppress(ProcessLookupError):
             self.process.send_signal(signal.SIGUSR1)
-            await asyncio.sleep(LAST_WORDS_S)
+            await asyncio.sleep(STACK_DUMP_WAIT_S)
 
     def kill(self) -> None:
-        """It and all that its handlers have started: they would hold its output open, and never end."""
+        """Kill the worker's process group, including any subprocesses of handlers, which would keep the output pipe
+        open.
+        """
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
 
-    async def end(self) -> None:
-        """Kill it if it still runs, and give back what it held."""
+    async def close(self) -> None:
+        """Kill the worker if it is still running, and close its pipes."""
         self.kill()
         await self.process.wait()
         self.requests.close()
-        self.answers_transport.close()
+        self.responses_transport.close()
         await finish_log(self.output)
 
 
 async def start_process(
     specs: Sequence[str], environment: Mapping[str, str], tasks: asyncio.TaskGroup
 ) -> PythonProcess:
-    """Start it; the first that it says is what it has loaded. Raises OSError."""
-    theirs_in, ours_out = os.pipe()
-    ours_in, theirs_out = os.pipe()
-    printed, prints = os.pipe()
+    """Start a worker process. Its first message describes the loaded workflows. Raises OSError."""
+    worker_read_fd, agent_write_fd = os.pipe()
+    agent_read_fd, worker_write_fd = os.pipe()
+    output_read_fd, output_write_fd = os.pipe()
     try:
         process = await asyncio.create_subprocess_exec(
             sys.executable,
             str(WORKER),
-            str(theirs_in),
-            str(theirs_out),
+            str(worker_read_fd),
+            str(worker_write_fd),
             *specs,
             stdin=asyncio.subprocess.DEVNULL,
-            stdout=prints,
+            stdout=output_write_fd,
             stderr=asyncio.subprocess.STDOUT,
-            pass_fds=(theirs_in, theirs_out),
-            # A terminal's Ctrl-C is for the agent, which lets handlers finish.
+            pass_fds=(worker_read_fd, worker_write_fd),
+            # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
-            env=environment_with(environment),
+            env=child_environment(environment),
         )
     except BaseException:
-        os.close(ours_in)
-        os.close(ours_out)
-        os.close(printed)
+        os.close(agent_read_fd)
+        os.close(agent_write_fd)
+        os.close(output_read_fd)
         raise
     finally:
-        os.close(theirs_in)
-        os.close(theirs_out)
-        os.close(prints)
-    output = tasks.create_task(log_lines("handler", printed))
-    return PythonProcess(process, await _writer(ours_out), *await reader_of(ours_in), output)
+        os.close(worker_read_fd)
+        os.close(worker_write_fd)
+        os.close(output_write_fd)
+    output = tasks.create_task(log_lines("handler", output_read_fd))
+    return PythonProcess(
+        process, await _writer(agent_write_fd), *await open_pipe_reader(agent_read_fd), output
+    )
 
 
 async def _writer(descriptor: int) -> asyncio.StreamWriter:

@@ -1,14 +1,14 @@
-"""Reduces what gRPC performers observed, by the rule that the definition on-chain names.
+"""Reduces a gRPC performer's observations with the built-in reducer that the on-chain definition names.
 
-A performer of another language has no reducers, and its observations come without a type. So the agent runs those of
-this project's rules whose meaning does not depend on the type, or whose name says it: whoever holds the same definition
-gets the same value, with whichever performer.
+A gRPC performer provides no reducers, and its observations are untyped bytes. The agent therefore supports only the
+built-in reducers that are type-independent or imply a type. All operators with the same definition compute the same
+result, whichever performer they use.
 """
 
 from collections.abc import Sequence
 from typing import Any
 
-from agent.performers.port import Reduction, Work
+from agent.performers.port import PerformerCall, Reduction
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi
@@ -32,7 +32,7 @@ from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.value_codecs import BYTES, INT, TEXT, ValueType
 from hourglass.workflow.votes import weighted_vote
 
-_OF_INTEGERS: tuple[Reducer[Any], ...] = (
+_INTEGER_REDUCERS: tuple[Reducer[Any], ...] = (
     stake_weighted_median,
     median,
     stake_weighted_mean,
@@ -40,76 +40,76 @@ _OF_INTEGERS: tuple[Reducer[Any], ...] = (
     trimmed_mean,
     total,
 )
-_OF_ANY_BYTES: tuple[Reducer[Any], ...] = (identical, majority)
-RULES: dict[str, tuple[Reducer[Any], ValueType[Any]]] = {
-    **{rule.name: (rule, INT) for rule in _OF_INTEGERS},
-    # One value has one encoding, so that comparing bytes compares values.
-    **{rule.name: (rule, BYTES) for rule in _OF_ANY_BYTES},
+_BYTES_REDUCERS: tuple[Reducer[Any], ...] = (identical, majority)
+BUILTIN_REDUCERS: dict[str, tuple[Reducer[Any], ValueType[Any]]] = {
+    **{reducer.name: (reducer, INT) for reducer in _INTEGER_REDUCERS},
+    # The encoding is canonical, so comparing bytes is equivalent to comparing values.
+    **{reducer.name: (reducer, BYTES) for reducer in _BYTES_REDUCERS},
     weighted_vote.name: (weighted_vote, TEXT),
 }
-"""Reducers by their names in a phase's metadata, with the type of the values that they take and give."""
+"""The supported reducers by their name in a phase's metadata, each with the type of its inputs and result."""
 
 
-class DefinedReducers:
-    """A `Performer` without the author's Python code: it has the reducers that definitions name, and no handlers."""
+class BuiltinReducers:
+    """A `Performer` base that has no workflow code and provides only the built-in reducers."""
 
     __slots__ = ()
 
-    async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Never: raises HandlerError(UNKNOWN_WORKFLOW)."""
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
+        """Raise HandlerError(UNKNOWN_WORKFLOW), because there is no handler to run."""
         raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Phase {work.phase_name!r} needs its author's code.")
 
-    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Nothing: the condition is judged by what the chain holds and by the first dependency's result."""
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
+        """Return None, so that the condition is evaluated from chain state and the first dependency's result."""
         return None
 
-    def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """None: there is nobody to ask."""
+    def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
+        """Return None, because only Python workflows specify a polling interval."""
         return None
 
-    async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Never: raises HandlerError(PERFORMER_UNSUITED)."""
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+        """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can compute a condition."""
         raise HandlerError(
             Reason.PERFORMER_UNSUITED,
-            f"The code of phase {work.phase_name!r} gives its condition, and gRPC performers can't be asked for one: "
-            "list the workflow under `workflows`.",
+            f"Phase {work.phase_name!r} computes its condition in code, which gRPC performers do not support: list "
+            "the workflow under `workflows`.",
         )
 
     async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Never asked: such conditions are refused."""
+        """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can filter events."""
         await self.condition(work, timeout_s)
         return None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """Reduces by the rule that the definition names. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
+        """Apply the definition's built-in reducer. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
         return reduce_as_defined(reduction.phase, reduction.observations)
 
 
 def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes, StakeWeight]]) -> bytes:
-    """The agreed value, encoded. An observation that is none of the rule's type is left out.
+    """Apply the phase's built-in reducer and return the encoded result. Observations of the wrong type are skipped.
 
     Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED).
     """
-    name = _reducer_of(phase)
-    if name not in RULES:
+    name = _reducer_name(phase)
+    if name not in BUILTIN_REDUCERS:
         raise HandlerError(Reason.REDUCER_UNKNOWN, f"Phase {phase.name!r} names {name!r}."[:200])
-    rule, value_type = RULES[name]
-    seen = decode_observations(observations, phase.phase_type, value_type)
+    reducer, value_type = BUILTIN_REDUCERS[name]
+    decoded = decode_observations(observations, phase.phase_type, value_type)
     try:
-        return value_type.encode(rule.reduce(seen))
+        return value_type.encode(reducer.reduce(decoded))
     except ValueError as error:
         raise HandlerError(Reason.REDUCER_FAILED, f"{name}: {error}"[:200]) from error
 
 
-def _reducer_of(phase: PhaseDefinition) -> str:
+def _reducer_name(phase: PhaseDefinition) -> str:
     try:
         if PLANS[phase.phase_type].ticks:
             return decode_continuous(phase.metadata).reducer
         (name,) = abi.decode(["string"], phase.metadata)
     except ValueError as error:
         raise HandlerError(
-            Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} names none."[:200]
+            Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} does not name a reducer."[:200]
         ) from error
     return str(name)

@@ -1,11 +1,11 @@
-"""Does this operator count in its operator sets? An agent may be up, with all that it needs, and count in none."""
+"""Checks that the operator's signatures count in its operator sets. An otherwise healthy agent may count in none."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 import structlog
 
-from agent.checks import Identity, Objection, check_membership, unless
+from agent.checks import Identity, Rejection, check_membership, reject_unless
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
@@ -13,82 +13,96 @@ from hourglass.errors import ChainError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import OperatorSetId
 
-ABOUT_TABLES = frozenset(
+TABLE_REASONS = frozenset(
     {Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH, Reason.TABLE_STALE}
 )
-"""Errors that say something of the operator set, and not only of the endpoint."""
+"""Error reasons that describe the operator set's table, as opposed to a failure of the RPC endpoint."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
 class SetMembership:
-    """What is known of one operator's place in its sets."""
+    """The operator's last known membership status in each of its operator sets."""
 
-    sets: dict[OperatorSetId, Objection | None] = field(default_factory=dict)
-    """Why it does not count in the newest table of each set; None: it does. Without an entry it is not known."""
-    tables: dict[OperatorSetId, AnyTable | Objection] = field(default_factory=dict)
-    """The newest of each set, or why it has none."""
+    sets: dict[OperatorSetId, Rejection | None] = field(default_factory=dict)
+    """For each checked operator set, the reason why the operator's signature does not count, or None if it counts."""
+    tables: dict[OperatorSetId, AnyTable | Rejection] = field(default_factory=dict)
+    """Each operator set's latest operator table, or the reason why no usable table exists."""
 
-    async def look(self, chain: EvmChain, me: Identity, sets: Iterable[OperatorSetId]) -> None:
-        """Read each set's newest table, and compare it with this operator and its keys."""
+    async def refresh(self, chain: EvmChain, identity: Identity, sets: Iterable[OperatorSetId]) -> None:
+        """Read each operator set's latest table, and check it against this operator's address and keys."""
         now = (await chain.head()).timestamp
-        for which in sets:
+        for operator_set in sets:
             try:
-                state = await operator_set_state(chain, which)
+                state = await operator_set_state(chain, operator_set)
                 if state.table is None and state.reference_timestamp is not None and not state.is_disabled:
-                    # Read again for the error: the endpoint may lack the state from which tables are rebuilt.
-                    table = await chain.operator_table(which, state.reference_timestamp)
+                    # Read the table again to surface the error: the endpoint may lack the state needed to rebuild it.
+                    table = await chain.operator_table(operator_set, state.reference_timestamp)
                     state = replace(state, table=table)
             except ChainError as error:
-                if error.reason in ABOUT_TABLES:
-                    self.tables[which] = Objection(error.reason, error.detail, error.advice)
+                if error.reason in TABLE_REASONS:
+                    self.tables[operator_set] = Rejection(error.reason, error.detail, error.advice)
             else:
                 if state.is_disabled:
-                    detail = f"{which} at {state.reference_timestamp}."
-                    self.tables[which] = Objection(Reason.TABLE_DISABLED, detail)
+                    detail = (
+                        f"The table of operator set {operator_set} is disabled at reference timestamp "
+                        f"{state.reference_timestamp}."
+                    )
+                    self.tables[operator_set] = Rejection(Reason.TABLE_DISABLED, detail)
                 elif state.table is None:
-                    detail = f"There is none of set {which}: is that its address?"
-                    self.tables[which] = Objection(Reason.TABLE_UNAVAILABLE, detail)
+                    detail = (
+                        f"Operator set {operator_set} has no table: check the AVS address and set number."
+                    )
+                    self.tables[operator_set] = Rejection(Reason.TABLE_UNAVAILABLE, detail)
                 elif state.fresh_until is not None and state.fresh_until < now:
-                    detail = f"{which}: no phase can start until there is a newer one."
-                    self.tables[which] = Objection(Reason.TABLE_STALE, detail)
+                    detail = f"The table of operator set {operator_set} is stale, so no phase can start."
+                    self.tables[operator_set] = Rejection(Reason.TABLE_STALE, detail)
                 else:
-                    self.tables[which] = state.table
-        self.judge(me)
+                    self.tables[operator_set] = state.table
+        self.evaluate(identity)
 
-    def judge(self, me: Identity) -> None:
-        """Compare each set's newest table with this operator and its keys, and log what has become wrong."""
-        for which, newest in self.tables.items():
-            objection = newest if isinstance(newest, Objection) else _objection_to(newest, me)
-            if objection is not None and self.sets.get(which) != objection:
-                reason, advice = objection.reason, objection.advice or objection.reason.advice
-                log.warning(reason.summary, reason=reason.code, detail=objection.detail, advice=advice)
-            self.sets[which] = objection
+    def evaluate(self, identity: Identity) -> None:
+        """Check the cached operator tables against this operator's address and keys, and log new problems."""
+        for operator_set, latest_table in self.tables.items():
+            rejection = (
+                latest_table if isinstance(latest_table, Rejection) else _check_table(latest_table, identity)
+            )
+            if rejection is not None and self.sets.get(operator_set) != rejection:
+                reason, advice = rejection.reason, rejection.advice or rejection.reason.advice
+                log.warning(reason.summary, reason=reason.code, detail=rejection.detail, advice=advice)
+            self.sets[operator_set] = rejection
 
-    async def ask(self) -> None:
-        """Raises HourglassError if it counts in none of its operator sets."""
-        against = [one for one in self.sets.values() if one is not None]
-        if against and len(against) == len(self.sets):
-            raise HourglassError(against[0].reason, against[0].detail)
+    async def check_ready(self) -> None:
+        """Raise HourglassError if the operator's signature counts in none of its operator sets."""
+        rejections = [rejection for rejection in self.sets.values() if rejection is not None]
+        if rejections and len(rejections) == len(self.sets):
+            raise HourglassError(rejections[0].reason, rejections[0].detail)
 
-    def told(self) -> dict[str, str]:
-        """Each set with `counts`, or the reason why not, for whoever asks the node."""
-        return {str(which): "counts" if one is None else one.reason.code for which, one in self.sets.items()}
+    def status(self) -> dict[str, str]:
+        """Map each operator set to `counts` or to a reason code, for the status API."""
+        return {
+            str(operator_set): "counts" if rejection is None else rejection.reason.code
+            for operator_set, rejection in self.sets.items()
+        }
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
-        """Why an alert with this label fires, if that is known here."""
-        against: Mapping[str, Objection | None] = {str(which): one for which, one in self.sets.items()}
-        objection = against.get(value) if label == "operator_set" else None
-        return None if objection is None else HourglassError(objection.reason, objection.detail)
+        """Return the cause of an alert with this label and value, if it concerns operator set membership."""
+        rejections: Mapping[str, Rejection | None] = {
+            str(operator_set): rejection for operator_set, rejection in self.sets.items()
+        }
+        rejection = rejections.get(value) if label == "operator_set" else None
+        return None if rejection is None else HourglassError(rejection.reason, rejection.detail)
 
 
-def _objection_to(table: AnyTable, me: Identity) -> Objection | None:
-    objection = check_membership(table, me)
-    if objection is not None:
-        return objection
-    if me.public_keys and (table.operator_set, table.curve) not in me.public_keys:
-        return Objection(Reason.KEY_MISSING, f"Set {table.operator_set} signs with {table.curve.name} keys.")
-    index = table.index_of(me.operator)
+def _check_table(table: AnyTable, identity: Identity) -> Rejection | None:
+    rejection = check_membership(table, identity)
+    if rejection is not None:
+        return rejection
+    if identity.public_keys and (table.operator_set, table.curve) not in identity.public_keys:
+        return Rejection(Reason.KEY_MISSING, f"Set {table.operator_set} signs with {table.curve.name} keys.")
+    index = table.index_of(identity.operator)
     has_stake = index is not None and any(table.operators[index].weights)
-    return unless(has_stake, Reason.NOT_A_MEMBER, f"{me.operator} has no stake in set {table.operator_set}.")
+    return reject_unless(
+        has_stake, Reason.NOT_A_MEMBER, f"{identity.operator} has no stake in set {table.operator_set}."
+    )

@@ -1,10 +1,11 @@
-"""Does this agent sign? It is not ready once it has missed several phases in a row.
+"""Marks the agent as not ready after it has missed several consecutive phases.
 
-A phase is missed if it was refused for a reason that its operator, the author or the network has to mend. What nobody
-has to mend does not count: an unmet condition, or a phase that was over when the agent came back.
+A phase is missed if the agent refused it for a reason that the operator, the workflow author or the infrastructure must
+fix. Transient reasons do not count, such as an unmet condition or a phase that ended while the agent was down.
 
-A phase is also missed if others have completed it and its request never came: a bus that lets nothing through looks
-just like a quiet day. A phase that nobody completed says nothing about this operator: perhaps no aggregator asked.
+A phase is also missed if other operators completed it and this agent never received a request. Without this check, a
+bus that drops all messages would look like an idle network. Phases that were never completed are ignored, because no
+aggregator may have requested them.
 """
 
 from collections.abc import Collection
@@ -13,11 +14,11 @@ from functools import partial
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError
-from hourglass.reasons import NO_NEWS, Fault, Reason, reason_by_code
+from hourglass.reasons import UNINFORMATIVE_REASONS, Fault, Reason, reason_by_code
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Attempt,
@@ -29,17 +30,19 @@ from hourglass.workflow.identifiers import (
 )
 from messages.types import Attestation, Observation, Refusal
 
-IN_A_ROW = 3
-"""Phases or ticks without a signature: one alone may be an accident."""
-MAX_ANSWERED = 1_024
-"""More than are open at once, as a rule: an open phase is asked for again, and must not seem new."""
-MAX_REMEMBERED = 8_192
-"""Phase attempts: those between two looks, at more than 100 a second."""
+MAX_CONSECUTIVE_MISSES = 3
+"""Number of consecutive unsigned phases or ticks that makes the agent not ready. A single miss may be incidental."""
+MAX_TRACKED_SLOTS = 1_024
+"""Maximum number of slots whose outcome is tracked. It should exceed the number of open slots, so resends do not look
+new.
+"""
+MAX_TRACKED_ATTEMPTS = 8_192
+"""Maximum number of phase attempts tracked between two polls, enough for more than 100 per second."""
 MAX_BLOCKS = 10_000
-"""What an agent reads at most after its endpoint was away: it is about the latest phases."""
+"""Maximum number of blocks scanned after an RPC outage. Only the most recent phases matter."""
 
-COUNTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
-PASSES_BY_ITSELF = NO_NEWS | {Reason.BELOW_WATERMARK}
+COUNTED_FAULTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
+TRANSIENT_REASONS = UNINFORMATIVE_REASONS | {Reason.BELOW_WATERMARK}
 
 MACHINE = load_contract("WorkflowStateMachine")
 STARTED = frozenset(map(MACHINE.topic, ("PhaseStarted", "ConditionalTriggerSet")))
@@ -50,79 +53,91 @@ PhaseAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 
 @dataclass(slots=True)
 class MissedPhases:
-    """One agent's latest phases: by its answers, and by what was completed on-chain since its first look."""
+    """Tracks which recent phases the agent signed, from its own responses and from on-chain completions."""
 
     chain: Chain
     _unsigned: BoundedCache[ObservationSlot, Reason | None] = field(
-        default_factory=lambda: BoundedCache(MAX_ANSWERED)
+        default_factory=lambda: BoundedCache(MAX_TRACKED_SLOTS)
     )
-    """Why each was not signed; None: it was. In the order in which they first had an answer."""
-    _heard: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
-    _started: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
-    """In its sets, not heard of and not completed."""
+    """The reason why each slot was not signed, or None if it was signed. Ordered by first response."""
+    _received: BoundedCache[PhaseAttempt, None] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
+    )
+    _started: BoundedCache[PhaseAttempt, None] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
+    )
+    """Uncompleted attempts in this operator's sets for which no message had been received when their start was read."""
     _completed: tuple[PhaseAttempt, ...] = ()
-    """What the latest look found completed: a request may still be on its way."""
-    _next: BlockNumber | None = None
+    """Attempts that the latest poll found completed. They count as missed one poll later, since a request may be in
+    transit.
+    """
+    _next_block: BlockNumber | None = None
 
-    def heard(self, slot: ObservationSlot | Slot) -> None:
-        """A message about it has come."""
-        self._heard[slot.execution_id, slot.phase_index, slot.attempt] = None
+    def record_message(self, slot: ObservationSlot | Slot) -> None:
+        """Record that a message about the slot was received."""
+        self._received[slot.execution_id, slot.phase_index, slot.attempt] = None
 
-    def answered(self, answer: Observation | Attestation | Refusal) -> None:
-        """It has given this answer to the bus."""
-        match answer:
+    def record_response(self, response: Observation | Attestation | Refusal) -> None:
+        """Record a response that the agent published."""
+        match response:
             case Attestation():
-                self._unsigned[answer.slot.observation_slot] = None
+                self._unsigned[response.slot.observation_slot] = None
             case Observation():
-                # It works again, but whether it signs depends on others, too.
-                if self._unsigned.get(answer.slot) is not None:
-                    del self._unsigned[answer.slot]
+                # The handler works again. Whether a result gets signed also depends on other operators.
+                if self._unsigned.get(response.slot) is not None:
+                    del self._unsigned[response.slot]
             case Refusal():
-                reason = reason_by_code(answer.reason_code)
-                if reason is not None and _counts(reason):
-                    self._missed(answer.slot, reason)
+                reason = reason_by_code(response.reason_code)
+                if reason is not None and _counts_as_miss(reason):
+                    self._record_miss(response.slot, reason)
 
-    def _missed(self, slot: ObservationSlot, reason: Reason) -> None:
-        """It has not signed there, so far."""
+    def _record_miss(self, slot: ObservationSlot, reason: Reason) -> None:
+        """Record the slot as missed, unless it has already been signed."""
         if self._unsigned.get(slot, reason) is not None:
             self._unsigned[slot] = reason
 
-    async def ask(self) -> None:
-        """Raises HourglassError if it has signed none of its latest phases."""
-        latest = list(self._unsigned.values())[-IN_A_ROW:]
-        reasons = [one for one in latest if one is not None]
-        if len(reasons) == IN_A_ROW:
-            raise HourglassError(reasons[-1], f"It has signed none of its latest {IN_A_ROW} phases.")
+    async def check_ready(self) -> None:
+        """Raise HourglassError if the agent missed all of its most recent phases."""
+        latest = list(self._unsigned.values())[-MAX_CONSECUTIVE_MISSES:]
+        reasons = [reason for reason in latest if reason is not None]
+        if len(reasons) == MAX_CONSECUTIVE_MISSES:
+            raise HourglassError(
+                reasons[-1], f"The agent has signed none of its latest {MAX_CONSECUTIVE_MISSES} phases."
+            )
 
-    async def look(self, sets: Collection[OperatorSetId]) -> None:
-        """Read what has happened since the last look, and note what was missed. Raises ChainError."""
+    async def poll(self, sets: Collection[OperatorSetId]) -> None:
+        """Read the events since the last poll and record missed phases. Raises ChainError."""
         head = (await self.chain.head()).number
-        first = BlockNumber(max(head + 1 if self._next is None else self._next, head - MAX_BLOCKS))
+        first = BlockNumber(
+            max(head + 1 if self._next_block is None else self._next_block, head - MAX_BLOCKS)
+        )
         completed: list[PhaseAttempt] = []
         read = partial(self.chain.logs_matching, self.chain.state_machine, ())
-        async for _, logs in in_ranges(read, first, head):
+        async for _, logs in read_in_ranges(read, first, head):
             for log in logs:
                 # Decoding every event of a busy chain would cost a tenth of the agent's CPU time.
                 if log.topics[0] in STARTED:
-                    if (attempt := _attempt_of(log)) not in self._heard and _set_of(log) in sets:
+                    if (attempt := _attempt_of(log)) not in self._received and _set_of(log) in sets:
                         self._started[attempt] = None
                 elif log.topics[0] == COMPLETED and (attempt := _attempt_of(log)) in self._started:
                     del self._started[attempt]
                     completed.append(attempt)
-        self._next = BlockNumber(max(first, head + 1))
+        self._next_block = BlockNumber(max(first, head + 1))
         for attempt in self._completed:
-            if attempt not in self._heard:
+            if attempt not in self._received:
                 slot = ObservationSlot(self.chain.chain_id, self.chain.state_machine, *attempt, Tick(0))
-                self._missed(slot, Reason.NOT_RECEIVED)
+                self._record_miss(slot, Reason.NOT_RECEIVED)
         self._completed = tuple(completed)
 
 
-def _counts(reason: Reason) -> bool:
-    return reason is Reason.NOT_A_MEMBER or (reason.fault in COUNTS and reason not in PASSES_BY_ITSELF)
+def _counts_as_miss(reason: Reason) -> bool:
+    return reason is Reason.NOT_A_MEMBER or (
+        reason.fault in COUNTED_FAULTS and reason not in TRANSIENT_REASONS
+    )
 
 
 def _attempt_of(log: ChainLog) -> PhaseAttempt:
-    """The first three fields of each event about an attempt; only two of them are indexed."""
+    """Decode the attempt from an event's first three fields: two indexed topics and the first data word."""
     _, execution, phase = log.topics
     attempt = int.from_bytes(log.data[:WORD_BYTES], "big")
     return ExecutionId(execution), PhaseIndex(int.from_bytes(phase, "big")), Attempt(attempt)

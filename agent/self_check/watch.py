@@ -1,6 +1,7 @@
-"""Checks regularly that this operator counts in its sets, with its key, is alone, and misses no phases.
+"""Runs the periodic self-checks: operator set membership, key registration, duplicate agents and missed phases.
 
-Otherwise it would show at its first phase, or never: with a wrong digit in a set's address there is none.
+Without these checks, a misconfiguration would surface only at the first phase, or never: an agent with a mistyped
+operator set address receives no requests.
 """
 
 import asyncio
@@ -10,70 +11,71 @@ from functools import partial
 import structlog
 
 from agent.config import AgentConfig
-from agent.node import AgentNode, sets_of
+from agent.node import AgentNode, configured_operator_sets
 from hourglass.chain.client import EvmChain
 from hourglass.chain.loop_time import loop_time
-from hourglass.common.logger import RepeatedLines
+from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import BusError, ChainError
-from hourglass.reasons import HOLDS_UP_NODE
+from hourglass.reasons import NODE_BLOCKING_REASONS
 
-LOOK_S = 60.0
+CHECK_INTERVAL_S = 60.0
 TABLES_EVERY_POLLS = 600
-"""Poll intervals between reads of tables in which the operator counts: they change daily at most, and each takes eight
-requests."""
-AGAIN = 6
-"""Times in between that tables are read while the operator does not count in one: the next may be there."""
+"""Poll intervals between reads of the operator tables while membership is healthy. Tables change at most daily, and
+each read takes eight RPC requests.
+"""
+RECHECKS_PER_INTERVAL = 6
+"""Number of extra table reads per self-check interval while the operator does not count in one of its sets."""
 
 log = structlog.get_logger(__name__)
 
 
-async def keep_looking(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
-    """Until the node is told to stop."""
+async def run_self_checks(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
+    """Run the self-checks periodically until the node stops."""
     async with asyncio.TaskGroup() as group:
-        looking = group.create_task(_look_for_ever(chain, config, node))
+        task = group.create_task(_check_forever(chain, config, node))
         await node.stopping.wait()
-        looking.cancel()
+        task.cancel()
 
 
-async def _look_for_ever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
-    sets = sets_of(config)
+async def _check_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
+    sets = configured_operator_sets(config)
 
     tables_due_at = 0.0
 
     async def look_at_own_tables() -> None:
         nonlocal tables_due_at
         await chain.check_id()
-        me, membership = await node.with_keys(), node.membership
+        identity, membership = await node.identity_with_keys(), node.membership
         counts_in_all = len(membership.sets) == len(sets) and not any(membership.sets.values())
         if counts_in_all and loop_time() < tables_due_at:
-            membership.judge(me)
+            membership.evaluate(identity)
             return
-        await membership.look(chain, me, sets)
+        await membership.refresh(chain, identity, sets)
         tables_due_at = loop_time() + TABLES_EVERY_POLLS * config.chain.poll_interval_s
 
-    looks: tuple[Callable[[], Awaitable[None]], ...] = (
-        partial(node.other_agents.look, partial(node.listeners, config)),
+    checks: tuple[Callable[[], Awaitable[None]], ...] = (
+        partial(node.other_agents.poll, partial(node.count_subscribers, config)),
         look_at_own_tables,
-        partial(node.io.missed.look, sets),
+        partial(node.io.missed.poll, sets),
     )
-    repeated = RepeatedLines()
+    repeated = LogRateLimiter()
     while True:
-        for look in looks:
-            await _try(look, repeated)
-        for _ in range(AGAIN):
-            await asyncio.sleep(LOOK_S / AGAIN)
+        for check in checks:
+            await _run_check(check, repeated)
+        for _ in range(RECHECKS_PER_INTERVAL):
+            await asyncio.sleep(CHECK_INTERVAL_S / RECHECKS_PER_INTERVAL)
             if any(node.membership.sets.values()):
-                await _try(look_at_own_tables, repeated)
+                await _run_check(look_at_own_tables, repeated)
 
 
-async def _try(look: Callable[[], Awaitable[None]], repeated: RepeatedLines) -> None:
+async def _run_check(check: Callable[[], Awaitable[None]], repeated: LogRateLimiter) -> None:
     try:
-        await look()
+        await check()
     except (BusError, ChainError) as error:
         if repeated.times(error.reason):
-            tell = log.warning if error.reason in HOLDS_UP_NODE else log.info
-            told = {"reason": error.reason.code, "detail": error.detail}
-            tell("the operator's standing is looked at later", **told)
+            write_log = log.warning if error.reason in NODE_BLOCKING_REASONS else log.info
+            fields = {"reason": error.reason.code, "detail": error.detail}
+            write_log("the operator's standing is looked at later", **fields)
     except Exception:
-        # It signs as well without being looked at.
+        # A failed self-check must not stop the agent from signing.
         log.exception("the operator's standing was not looked at")

@@ -1,7 +1,7 @@
-"""An agent's signer that is another process: asked, and believed in nothing that can be checked.
+"""The agent's client for a remote signer process. Responses are checked against their requests.
 
-Asking twice is harmless: a signer answers the same question the same way. So a connection that has died is replaced,
-and the question asked once more. Connections are kept for the next question, and a thread has one to itself.
+Signer requests are idempotent, so a request that fails on a pooled connection is retried once on a new connection. Each
+connection is used by one thread at a time.
 """
 
 import socket
@@ -16,16 +16,16 @@ from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
-    Answer,
-    AskSigned,
-    Failed,
-    Named,
-    Noted,
-    NoteTime,
-    Question,
-    Who,
-    decode_answer,
-    encode_question,
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    IdentityRequest,
+    IdentityResponse,
+    RecallRequest,
+    SignerRequest,
+    SignerResponse,
+    decode_response,
+    encode_request,
     frame_length,
 )
 from hourglass.certificate.ecdsa import is_authentic
@@ -36,165 +36,190 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
-MAX_IDLE = 4
-"""Connections kept for later."""
+MAX_IDLE_CONNECTIONS = 4
+"""Maximum number of idle connections kept in the pool."""
 
 Connect = Callable[[], socket.socket]
 
 
 @dataclass(slots=True)
 class RemoteSigner:
-    """An `OperatorSigner`. Opened with `open`; usable from several threads."""
+    """An `OperatorSigner` that forwards calls to a signer process. Create it with `open`. Thread-safe."""
 
     operator: Address
-    _where: str
-    """Its socket or address, for whoever has to look there."""
+    _location: str
+    """The signer's socket path or address, for error messages."""
     _connect: Connect
     _timeout_s: float
     _is_committed: bool = False
     """The agent's `committed_to_judge`."""
     _idle: list[socket.socket] = field(default_factory=list)
-    _turn: threading.Lock = field(default_factory=threading.Lock)
+    _pool_lock: threading.Lock = field(default_factory=threading.Lock)
 
     @classmethod
     @contextmanager
     def open(cls, config: RemoteSignerConfig, is_committed: bool = False) -> Iterator["RemoteSigner"]:
-        """Blocks for one question. Raises ConfigError(KEY_UNUSABLE) for a certificate, SignerError(SIGNER_UNREACHABLE),
-        and SIGNER_FALSE if it signs for somebody else: an agent that can't sign had better not start. With
-        `is_committed`, a signer of an earlier release raises SIGNER_REFUSED."""
+        """Connect to the signer and verify its operator, so that an agent that cannot sign fails at startup. Blocks.
+
+        Raises ConfigError(KEY_UNUSABLE) for an unusable TLS certificate, SignerError(SIGNER_UNREACHABLE) if the
+        connection fails, and SIGNER_FALSE if the signer serves another operator. With `is_committed`, a signer of an
+        earlier release raises SIGNER_REFUSED.
+        """
         where = str(config.socket or config.address)
-        made = cls(Address.parse(config.operator), where, _connecting(config), config.timeout_s, is_committed)
+        signer = cls(
+            Address.parse(config.operator), where, _connector_for(config), config.timeout_s, is_committed
+        )
         try:
-            made.ask_keys()
-            yield made
+            signer.fetch_keys()
+            yield signer
         finally:
-            made.close()
+            signer.close()
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """None are known."""
+        """An empty mapping, because a remote signer's keys can change at any time. See `fetch_keys`."""
         return {}
 
-    def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """Raises SignerError(SIGNER_UNREACHABLE), and SIGNER_FALSE if it signs for another operator."""
-        named = self._ask(Who())
-        if not isinstance(named, Named) or named.operator != self.operator:
-            raise SignerError(Reason.SIGNER_FALSE, f"It does not sign for {self.operator}.")
-        return {(one.operator_set, one.curve): one.key for one in named.keys or ()}
+    def fetch_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
+        """Fetch the signer's public keys.
+
+        Raises SignerError(SIGNER_UNREACHABLE), or SIGNER_FALSE if the signer serves another operator.
+        """
+        response = self._request(IdentityRequest())
+        if not isinstance(response, IdentityResponse) or response.operator != self.operator:
+            raise SignerError(Reason.SIGNER_FALSE, f"The remote signer does not sign for {self.operator}.")
+        return {(set_key.operator_set, set_key.curve): set_key.key for set_key in response.keys or ()}
 
     @property
-    def waits_for_others(self) -> bool:
-        """It does nothing else."""
+    def is_remote(self) -> bool:
+        """Always True: every call is a request to another process."""
         return True
 
-    def one_commit(self) -> AbstractContextManager[None]:
-        """The journal is the other process's."""
+    def transaction(self) -> AbstractContextManager[None]:
+        """Return a no-op context manager, because the signer process owns the journal."""
         return nullcontext()
 
     def close(self) -> None:
-        """Its connections."""
-        with self._turn:
+        """Close all idle connections."""
+        with self._pool_lock:
             while self._idle:
                 self._idle.pop().close()
 
-    def may_recall(self, slot: ObservationSlot) -> bool:
-        """Only the other process knows."""
+    def may_have_signed(self, slot: ObservationSlot) -> bool:
+        """Return True, because only the signer process knows what its journal holds."""
         return True
 
     def recall(self, slot: ObservationSlot) -> SignedBefore:
-        """Like `Signer.recall`; of very many rounds the latest."""
-        answer = self._ask(AskSigned(slot))
-        if not isinstance(answer, SignedBefore):
-            raise _false("It does not say what it signed")
-        others = {one.slot.observation_slot for one in answer.attestations} - {slot}
-        if others or (answer.observation is not None and answer.observation.slot != slot):
-            raise _false("It recalls another slot")
-        return answer
+        """Fetch what was signed in the slot. If there are too many rounds for one response, only the latest are
+        returned.
+        """
+        response = self._request(RecallRequest(slot))
+        if not isinstance(response, SignedBefore):
+            raise _invalid_response_error(
+                "The remote signer returned an unexpected response to a journal lookup"
+            )
+        others = {attestation.slot.observation_slot for attestation in response.attestations} - {slot}
+        if others or (response.observation is not None and response.observation.slot != slot):
+            raise _invalid_response_error("The remote signer returned signatures for another slot")
+        return response
 
-    def vouch(self, now: ChainTime, trusted_s: int) -> bool:
-        """Like `Signer.vouch`; how long a journal is trusted stands in the signer's own settings."""
-        answer = self._ask(NoteTime(now))
-        if not isinstance(answer, Noted):
-            raise _false("It did not note the time")
-        return answer.doubtful
+    def check_freshness(self, now: ChainTime, trusted_s: int) -> bool:
+        """Run the journal freshness check. `trusted_s` is ignored: the signer uses its own `journal_trusted_s`."""
+        response = self._request(HeartbeatRequest(now))
+        if not isinstance(response, HeartbeatResponse):
+            raise _invalid_response_error("The remote signer did not acknowledge the heartbeat")
+        return response.doubtful
 
-    def stay_alive(self, now: ChainTime) -> None:
-        """Like `Signer.stay_alive`. A signer that has started since takes it as `vouch`, and signs nothing before."""
-        self.vouch(now, 0)
+    def record_heartbeat(self, now: ChainTime) -> None:
+        """Send a heartbeat. A restarted signer treats the first heartbeat as its freshness check, and signs nothing
+        before it.
+        """
+        self.check_freshness(now, 0)
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
-        """Like `Signer.observe`."""
-        answer, slot = self._ask(unsigned), unsigned.slot
-        if not isinstance(answer, Observation) or answer.slot != slot or answer.operator != self.operator:
-            raise _false("It was asked for an observation of this operator in this slot")
-        if not is_authentic(answer.observation, slot, answer.operator_set, answer.inputs_hash):
-            raise _false("Its observation is not signed by this operator")
-        return answer
+        """Request a signed observation, and verify its slot, operator and signature."""
+        response, slot = self._request(unsigned), unsigned.slot
+        if (
+            not isinstance(response, Observation)
+            or response.slot != slot
+            or response.operator != self.operator
+        ):
+            raise _invalid_response_error(
+                "The remote signer did not return this operator's observation for the requested slot"
+            )
+        if not is_authentic(response.observation, slot, response.operator_set, response.inputs_hash):
+            raise _invalid_response_error("The remote signer's observation is not signed by this operator")
+        return response
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
-        """Like `Signer.attest`."""
-        answer = self._ask(unsigned)
-        if not isinstance(answer, Attestation) or unsigned.signed(self.operator, answer.signature) != answer:
-            raise _false("It attests to something else than it was asked for")
-        return answer
+        """Request an attestation, and verify that its fields match the request."""
+        response = self._request(unsigned)
+        if (
+            not isinstance(response, Attestation)
+            or unsigned.signed(self.operator, response.signature) != response
+        ):
+            raise _invalid_response_error("The remote signer's attestation does not match the request")
+        return response
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
-    def _ask(self, question: Question) -> Answer:
+    def _request(self, request: SignerRequest) -> SignerResponse:
         try:
-            frame = encode_question(question, self._is_committed)
+            frame = encode_request(request, self._is_committed)
         except DecodeError as error:
             raise SignerError(Reason.SIGNER_REFUSED, error.detail) from error
-        with self._turn:
-            kept = self._idle.pop() if self._idle else None
+        with self._pool_lock:
+            pooled = self._idle.pop() if self._idle else None
         try:
-            answer = self._exchange(frame, kept)
+            response = self._exchange(frame, pooled)
         except (OSError, EOFError) as error:
             why = getattr(error, "strerror", None) or str(error) or type(error).__name__
-            raise SignerError(Reason.SIGNER_UNREACHABLE, f"{self._where}: {why}.") from error
+            raise SignerError(Reason.SIGNER_UNREACHABLE, f"{self._location}: {why}.") from error
         except DecodeError as error:
-            raise _false(error.detail.rstrip(".")) from error
-        if isinstance(answer, Failed):
-            if self._is_committed and answer.reason_code == Reason.UNKNOWN_MESSAGE.code:
+            raise _invalid_response_error(error.detail.rstrip(".")) from error
+        if isinstance(response, ErrorResponse):
+            if self._is_committed and response.reason_code == Reason.UNKNOWN_MESSAGE.code:
                 detail = (
-                    f"The signer at {self._where} is of an earlier release, which could get an operator with "
+                    f"The signer at {self._location} is of an earlier release, which could get an operator with "
                     "`committed_to_judge` slashed: update the signer."
                 )
                 raise SignerError(Reason.SIGNER_REFUSED, detail)
-            raise SignerError(reason_by_code(answer.reason_code) or Reason.SIGNER_REFUSED, answer.detail)
-        return answer
+            raise SignerError(reason_by_code(response.reason_code) or Reason.SIGNER_REFUSED, response.detail)
+        return response
 
-    def _exchange(self, frame: bytes, kept: socket.socket | None) -> Answer:
-        if kept is not None:
+    def _exchange(self, frame: bytes, pooled: socket.socket | None) -> SignerResponse:
+        if pooled is not None:
             try:
-                return self._on(kept, frame)
+                return self._exchange_on(pooled, frame)
             except TimeoutError:
                 raise
             except (OSError, EOFError):
-                pass  # the signer has started anew since: a new connection tells
-        return self._on(self._connect(), frame)
+                pass  # the signer may have restarted: retry on a new connection
+        return self._exchange_on(self._connect(), frame)
 
-    def _on(self, connection: socket.socket, frame: bytes) -> Answer:
+    def _exchange_on(self, connection: socket.socket, frame: bytes) -> SignerResponse:
         try:
             connection.settimeout(self._timeout_s)
             connection.sendall(frame)
-            answer = decode_answer(_exactly(connection, frame_length(_exactly(connection, LENGTH_BYTES))))
+            response = decode_response(
+                _receive_exactly(connection, frame_length(_receive_exactly(connection, LENGTH_BYTES)))
+            )
         except BaseException:
             connection.close()
             raise
-        with self._turn:
-            keep = len(self._idle) < MAX_IDLE
+        with self._pool_lock:
+            keep = len(self._idle) < MAX_IDLE_CONNECTIONS
             if keep:
                 self._idle.append(connection)
         if not keep:
             connection.close()
-        return answer
+        return response
 
     def __repr__(self) -> str:
         return f"RemoteSigner({self.operator})"
 
 
-def _exactly(connection: socket.socket, length: int) -> bytes:
+def _receive_exactly(connection: socket.socket, length: int) -> bytes:
     received = bytearray()
     while len(received) < length:
         part = connection.recv(length - len(received))
@@ -204,29 +229,29 @@ def _exactly(connection: socket.socket, length: int) -> bytes:
     return bytes(received)
 
 
-def _connecting(config: RemoteSignerConfig) -> Connect:
+def _connector_for(config: RemoteSignerConfig) -> Connect:
     if config.socket is not None:
         path = str(config.socket)
-        return lambda: _to_socket(path, config.timeout_s)
+        return lambda: _connect_unix(path, config.timeout_s)
     if config.address is None:
-        raise ConfigError(Reason.INVALID_CONFIG, "The settings name no signer.")
+        raise ConfigError(Reason.INVALID_CONFIG, "The `signer` setting has neither a socket nor an address.")
     host, port = host_and_port(config.address)
-    context = _tls(config)
-    return lambda: _to_address(host, port, context, config.timeout_s)
+    context = _tls_context(config)
+    return lambda: _connect_tls(host, port, context, config.timeout_s)
 
 
-def _to_socket(path: str, timeout_s: float) -> socket.socket:
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+def _connect_unix(path: str, timeout_s: float) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        made.settimeout(timeout_s)
-        made.connect(path)
+        connection.settimeout(timeout_s)
+        connection.connect(path)
     except OSError:
-        made.close()
+        connection.close()
         raise
-    return made
+    return connection
 
 
-def _to_address(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
+def _connect_tls(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
     plain = socket.create_connection((host, port), timeout_s)
     try:
         return context.wrap_socket(plain, server_hostname=host)
@@ -235,18 +260,18 @@ def _to_address(host: str, port: int, context: ssl.SSLContext, timeout_s: float)
         raise
 
 
-def _tls(config: RemoteSignerConfig) -> ssl.SSLContext:
+def _tls_context(config: RemoteSignerConfig) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=config.ca_file)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         if config.client_certificate_file is not None:
-            # No password is ever asked for: an encrypted key is refused instead of prompting.
+            # Pass an empty password, so that an encrypted key fails instead of prompting.
             context.load_cert_chain(config.client_certificate_file, config.client_key_file, password="")
     except (OSError, ValueError, TypeError) as error:
-        named = f"{config.ca_file}, {config.client_certificate_file}, {config.client_key_file}"
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{named}: {type(error).__name__}.") from error
+        files = f"{config.ca_file}, {config.client_certificate_file}, {config.client_key_file}"
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{files}: {type(error).__name__}.") from error
     return context
 
 
-def _false(detail: str) -> SignerError:
+def _invalid_response_error(detail: str) -> SignerError:
     return SignerError(Reason.SIGNER_FALSE, f"{detail}.")

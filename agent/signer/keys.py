@@ -1,4 +1,4 @@
-"""Opens every key that the settings name, wherever it is kept, and has remote ones prove themselves."""
+"""Opens all configured signing keys, local or remote, and checks remote keys with a test signature."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -15,21 +15,21 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_password, read_sealed, remember_key
-from hourglass.secrets.slow_keystores import opening
+from hourglass.secrets.files import read_key_file, read_password, remember_key
+from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 
 @asynccontextmanager
 async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> AsyncIterator[OperatorKeys]:
-    """All that this operator signs with; connections to remote signers are closed on leaving.
+    """Open all of the operator's keys. Connections to remote key services are closed on exit.
 
-    Raises ConfigError(KEY_UNUSABLE), and SignerError for a remote signer that does not sign a proof: an agent that
-    can't sign had better not start.
+    Raises ConfigError(KEY_UNUSABLE), or SignerError if a remote key fails its test signature, so that an agent that
+    cannot sign fails at startup.
     """
     if config.operator_key is None:
         raise ConfigError(
-            Reason.KEY_UNUSABLE, "The agent's keys are with its signer: use the signer's settings."
+            Reason.KEY_UNUSABLE, "The agent's keys are held by its remote signer: use the signer's settings."
         )
     bls: dict[BlsKeyConfig, BlsSigner] = {}
     accounts: dict[KeyConfig, EcdsaSigner] = {}
@@ -45,15 +45,22 @@ async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> Asy
                 accounts[key] = await open_account(key)
             return accounts[key]
 
-        of_sets = [(OperatorSetId(Address.parse(one.avs), one.number), one) for one in config.operator_sets]
+        set_configs = [
+            (OperatorSetId(Address.parse(set_config.avs), set_config.number), set_config)
+            for set_config in config.operator_sets
+        ]
         yield OperatorKeys(
             await account(config.operator_key),
             {
-                which: await bls_signer(key)
-                for which, one in of_sets
-                if (key := one.bls_key or config.bls_key)
+                operator_set: await bls_signer(key)
+                for operator_set, set_config in set_configs
+                if (key := set_config.bls_key or config.bls_key)
             },
-            {which: await account(one.ecdsa_key) for which, one in of_sets if one.ecdsa_key is not None},
+            {
+                operator_set: await account(set_config.ecdsa_key)
+                for operator_set, set_config in set_configs
+                if set_config.ecdsa_key is not None
+            },
         )
 
 
@@ -61,11 +68,11 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
     if key.cerberus is not None:
         return await _open_cerberus(key.cerberus, backend, connections)
     if key.keystore is None:
-        raise ConfigError(Reason.KEY_UNUSABLE, "The settings of a BLS key name no keystore.")
+        raise ConfigError(Reason.KEY_UNUSABLE, "The BLS key's settings have no `keystore`.")
     password = read_password(key.password_file, key.password_env)
     try:
-        sealed = read_sealed(key.keystore)
-        with opening(key.keystore):
+        sealed = read_key_file(key.keystore)
+        with warn_if_slow(key.keystore):
             secret = await asyncio.to_thread(read_keystore, sealed, password, backend)
         remember_key(key.keystore, secret.scalar.to_bytes(WORD_BYTES, "big"))
         return LocalBlsSigner(secret, backend)
@@ -74,12 +81,12 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
 
 
 async def _open_cerberus(config: CerberusConfig, backend: Backend, connections: ExitStack) -> BlsSigner:
-    # gRPC is an extra of its own, for those who need it.
+    # gRPC is an optional dependency, so import it only when needed.
     try:
         from hourglass.cerberus.signer import CerberusSigner
     except ImportError as error:
         detail = f"`cerberus` needs {error.name}: install hourglass-workflow[grpc]."
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
     signer = connections.enter_context(CerberusSigner.open(config, backend))
-    await asyncio.to_thread(signer.prove)
+    await asyncio.to_thread(signer.self_test)
     return signer

@@ -1,7 +1,8 @@
-"""Asks the signer from the event loop, which must not wait for a disk.
+"""Runs signer calls in threads, so that the event loop never blocks on the disk.
 
-What is asked while the signer is at work, it answers next, all in one thread and with one commit of its journal: under
-load an fsync serves many phases. A signer that waits for another process has a thread for each question.
+Calls that arrive while the signer is busy form the next batch, which runs in one thread with one journal commit. Under
+load, one fsync therefore serves many phases. Calls that depend on a remote process are not batched, and each gets its
+own thread.
 """
 
 import asyncio
@@ -13,90 +14,90 @@ from typing import Any, TypeVar, TypeVarTuple
 
 from agent.signer.port import OperatorSigner
 
-GATHER_S = 0.01
-"""How long a commit waits at most for other phases that are at work: several in one save most of its CPU time."""
+BATCH_WINDOW_S = 0.01
+"""Maximum time that a batch waits for other in-flight phases. Sharing a commit saves most of its CPU cost."""
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 
-_Question = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
-"""A method of the signer, its arguments, and who waits for the answer."""
+_SignerCall = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
+"""A signer method, its arguments, and the future that receives the result."""
 
 
 @dataclass(slots=True)
 class SigningQueue:
-    """An agent's questions to its signer. Owned by the event loop."""
+    """Batches an agent's calls to its signer. Must be used only from the event loop."""
 
-    _coming: int = 0
-    """Phases that are at work, and will ask next unless they fail."""
-    _waiting: list[_Question] = field(default_factory=list)
-    _is_at_work: bool = False
-    _planned: asyncio.TimerHandle | None = None
-    """Begins the next work."""
+    _expected_calls: int = 0
+    """The number of in-flight phases that are expected to call the signer soon."""
+    _waiting: list[_SignerCall] = field(default_factory=list)
+    _is_busy: bool = False
+    _batch_timer: asyncio.TimerHandle | None = None
+    """The timer that starts the next batch."""
 
     @contextmanager
     def expecting(self) -> Iterator[None]:
-        """Around the work of a phase that will ask next."""
-        self._coming += 1
+        """Mark a phase as about to call the signer, so that the next batch waits briefly for it."""
+        self._expected_calls += 1
         try:
             yield
         finally:
-            self._coming -= 1
+            self._expected_calls -= 1
 
-    async def ask(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
-        """What this method of the signer answers. Raises what it raises."""
-        if signer.waits_for_others:
+    async def submit(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
+        """Run a signer method in a thread and return its result. Exceptions are propagated."""
+        if signer.is_remote:
             return await asyncio.to_thread(call, *arguments)
-        answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._waiting.append((call, arguments, answer))
-        if not self._is_at_work:
-            self._plan(signer)
-        return await answer
+        result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._waiting.append((call, arguments, result))
+        if not self._is_busy:
+            self._schedule_batch(signer)
+        return await result
 
-    def _plan(self, signer: OperatorSigner) -> None:
-        if self._planned is not None:
-            if self._coming:
+    def _schedule_batch(self, signer: OperatorSigner) -> None:
+        if self._batch_timer is not None:
+            if self._expected_calls:
                 return
-            self._planned.cancel()
-        # In the next turn of the loop at the earliest: what this turn still asks goes along.
-        delay_s = GATHER_S if self._coming else 0.0
-        self._planned = asyncio.get_running_loop().call_later(delay_s, self._begin, signer)
+            self._batch_timer.cancel()
+        # Start no earlier than the next loop iteration, so that other calls from this iteration join the batch.
+        delay_s = BATCH_WINDOW_S if self._expected_calls else 0.0
+        self._batch_timer = asyncio.get_running_loop().call_later(delay_s, self._start_batch, signer)
 
-    def _begin(self, signer: OperatorSigner) -> None:
-        self._planned, self._is_at_work = None, True
-        asked, self._waiting = self._waiting, []
-        work = asyncio.get_running_loop().run_in_executor(None, _answers, signer, asked)
-        work.add_done_callback(partial(self._hand_out, signer, asked))
+    def _start_batch(self, signer: OperatorSigner) -> None:
+        self._batch_timer, self._is_busy = None, True
+        batch, self._waiting = self._waiting, []
+        work = asyncio.get_running_loop().run_in_executor(None, _run_batch, signer, batch)
+        work.add_done_callback(partial(self._resolve_batch, signer, batch))
 
-    def _hand_out(
-        self, signer: OperatorSigner, asked: Sequence[_Question], work: asyncio.Future[list[Any]]
+    def _resolve_batch(
+        self, signer: OperatorSigner, batch: Sequence[_SignerCall], work: asyncio.Future[list[Any]]
     ) -> None:
         if work.cancelled():  # the loop is closing
             return
-        for (_, _, waiting), answer in zip(asked, work.result(), strict=True):
+        for (_, _, waiting), result in zip(batch, work.result(), strict=True):
             if waiting.done():
                 continue
-            if isinstance(answer, Exception):
-                waiting.set_exception(answer)
+            if isinstance(result, Exception):
+                waiting.set_exception(result)
             else:
-                waiting.set_result(answer)
-        self._is_at_work = False
+                waiting.set_result(result)
+        self._is_busy = False
         if self._waiting:
-            self._plan(signer)
+            self._schedule_batch(signer)
 
 
-def _answers(signer: OperatorSigner, asked: Sequence[_Question]) -> list[Any]:
-    """In a thread. An answer may be the exception to raise."""
+def _run_batch(signer: OperatorSigner, batch: Sequence[_SignerCall]) -> list[Any]:
+    """Run a batch of calls in one journal transaction. Each element of the result is a return value or an exception."""
     try:
-        with signer.one_commit():
-            return [_answer(call, arguments) for call, arguments, _ in asked]
+        with signer.transaction():
+            return [_run_call(call, arguments) for call, arguments, _ in batch]
     except Exception as error:
-        # Nothing is on disk: nobody gets an answer.
-        return [error for _ in asked]
+        # The commit failed, so no signature may be released. Fail every call.
+        return [error for _ in batch]
 
 
-def _answer(call: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+def _run_call(call: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
     try:
         return call(*arguments)
     except Exception as error:

@@ -1,11 +1,13 @@
-"""A signer in a process of its own: agents ask it, and it alone has the keys and the journal.
+"""The remote signer's server. It runs in its own process, which alone holds the keys and the journal.
 
-    agent ──frames──▶ connection ──▶ is it ours? ──▶ Signer: digest, journal, key
-                       (bounded)      (settings)
+    agent ──frames──▶ connection ──▶ allowlist check ──▶ Signer: digest, journal, key
+                      (bounded)      (settings)
 
-It is told what a signature would be about, never a digest: it makes the digest itself, through the journal. An agent
-in other hands can have it sign results of this operator's own phases and tasks, one in each slot, and can stop it;
-it cannot have it sign anything else, nor twice. One connection is one task in one group; they end with the server.
+Requests contain the fields to sign, never a digest. The signer computes the digest itself and checks it against the
+journal. A compromised agent can obtain signatures on arbitrary results for this operator's configured contracts, one
+per slot, and can stop the signer from signing. It cannot make the signer equivocate or sign any other kind of message.
+
+Each connection is served by one task, which ends when the server stops.
 """
 
 import asyncio
@@ -26,25 +28,25 @@ import structlog
 
 from agent.config import SignerConfig
 from agent.signer.config import SignerListenConfig, host_and_port
-from agent.signer.port import AHEAD_S, OperatorSigner
+from agent.signer.port import MAX_CLOCK_SKEW_S, OperatorSigner
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_DETAIL_CHARACTERS,
     MAX_KEYS,
-    Answer,
-    AskSigned,
-    Failed,
-    Named,
-    Noted,
-    NoteTime,
-    Question,
+    ErrorResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    IdentityRequest,
+    IdentityResponse,
+    RecallRequest,
     SetKey,
-    Who,
-    decode_question,
-    encode_answer,
+    SignerRequest,
+    SignerResponse,
+    build_recall_response,
+    decode_request,
+    encode_response,
     frame_length,
-    recalled,
 )
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.errors import ConfigError, DecodeError, SignerError
@@ -53,12 +55,12 @@ from hourglass.secrets.redaction import truncate
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
 MAX_CONNECTIONS = 32
-IDLE_S = 600.0
-"""An agent notes the time every few seconds: one that is silent for so long is gone."""
-FRAME_S = 5.0
-"""The time for the rest of a frame once it has begun, and for an answer to be taken."""
+IDLE_TIMEOUT_S = 600.0
+"""Idle timeout of a connection. A live agent sends a heartbeat every few seconds."""
+FRAME_TIMEOUT_S = 5.0
+"""Timeout for receiving the rest of a frame after its header, and for sending a response."""
 SOCKET_MODE, SHARED_SOCKET_MODE = 0o600, 0o666
-"""The kernel lets all connect if other users are named, and says who each is."""
+"""Socket file modes. If `users` is set, anyone can connect, and the server checks the peer's user ID."""
 CREDENTIALS = "3i"
 
 log = structlog.get_logger(__name__)
@@ -66,127 +68,137 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class SigningService:
-    """Answers one question at a time, whoever asks: what may be signed is decided here and by the signer."""
+    """Handles signer requests. Rejects slots and operator sets that the signer's settings do not allow."""
 
     config: SignerConfig
     signer: OperatorSigner
     clock: Callable[[], float]
-    """Seconds since 1970."""
-    _vouched: bool = False
-    _turn: threading.Lock = field(default_factory=threading.Lock)
+    """Returns the current Unix time in seconds."""
+    _freshness_checked: bool = False
+    _heartbeat_lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def answer(self, question: Question) -> Answer:
-        """Blocks for an fsync: call it in a thread."""
+    def handle(self, request: SignerRequest) -> SignerResponse:
+        """Handle one request. Blocks for an fsync, so call it in a thread."""
         try:
-            return self._answer(question)
+            return self._dispatch(request)
         except SignerError as error:
-            return Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
+            return ErrorResponse(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
 
-    def _answer(self, question: Question) -> Answer:
-        match question:
-            case Who():
-                keys = [SetKey(one, key) for (one, _), key in self.signer.public_keys.items()]
-                return Named(self.signer.operator, tuple(keys[:MAX_KEYS]))
-            case NoteTime(now):
-                return Noted(self._note(now))
-            case AskSigned(slot):
-                return recalled(*self.signer.recall(slot))
+    def _dispatch(self, request: SignerRequest) -> SignerResponse:
+        match request:
+            case IdentityRequest():
+                keys = [
+                    SetKey(operator_set, key) for (operator_set, _), key in self.signer.public_keys.items()
+                ]
+                return IdentityResponse(self.signer.operator, tuple(keys[:MAX_KEYS]))
+            case HeartbeatRequest(now):
+                return HeartbeatResponse(self._record_heartbeat(now))
+            case RecallRequest(slot):
+                return build_recall_response(*self.signer.recall(slot))
             case UnsignedObservation():
-                self._check(question.slot, question.operator_set)
-                return self.signer.observe(question)
+                self._require_allowed(request.slot, request.operator_set)
+                return self.signer.observe(request)
             case UnsignedAttestation():
-                self._check(question.slot, question.operator_set)
-                return self.signer.attest(question)
+                self._require_allowed(request.slot, request.operator_set)
+                return self.signer.attest(request)
 
-    def _note(self, now: ChainTime) -> bool:
+    def _record_heartbeat(self, now: ChainTime) -> bool:
         ahead = now - self.clock()
-        if ahead > AHEAD_S:
+        if ahead > MAX_CLOCK_SKEW_S:
             raise SignerError(
-                Reason.SIGNER_REFUSED, f"The time noted is {ahead:.0f} s ahead of this machine's."
+                Reason.SIGNER_REFUSED, f"The heartbeat time is {ahead:.0f} s ahead of the signer's clock."
             )
-        with self._turn:
-            if self._vouched:
-                self.signer.stay_alive(now)
+        with self._heartbeat_lock:
+            if self._freshness_checked:
+                self.signer.record_heartbeat(now)
                 return False
-            doubtful = self.signer.vouch(now, self.config.journal_trusted_s)
-            self._vouched = True
-            return doubtful
+            may_be_outdated = self.signer.check_freshness(now, self.config.journal_trusted_s)
+            self._freshness_checked = True
+            return may_be_outdated
 
-    def _check(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
-        """Is it this operator's to sign at all? Raises SignerError(SIGNER_REFUSED | BELOW_WATERMARK)."""
+    def _require_allowed(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
+        """Raise SignerError(SIGNER_REFUSED | BELOW_WATERMARK) unless the signer may sign for this slot and operator
+        set.
+        """
         config = self.config
         contracts = {ContractKind.TASK: config.task_mailbox, ContractKind.REPORT: config.reports}
         contract = contracts.get(slot.kind, config.state_machine)
         if slot.chain_id != config.chain_id or str(slot.state_machine) != contract:
             where = f"{slot.state_machine} on chain {slot.chain_id}"
-            raise SignerError(Reason.SIGNER_REFUSED, f"Its settings do not name the contract {where}.")
+            raise SignerError(
+                Reason.SIGNER_REFUSED, f"The signer's settings do not name the contract {where}."
+            )
         if slot.kind is not ContractKind.PHASE and isinstance(slot, Slot) and slot.round != 0:
-            # A task's digest has no round: a second one would be a second digest for one and the same task.
-            raise SignerError(Reason.SIGNER_REFUSED, f"A {slot.kind.value} has one round.")
+            # A task's digest does not include the round, so a second round would allow two digests for the same task.
+            raise SignerError(Reason.SIGNER_REFUSED, f"A {slot.kind.value} has only one round.")
         if slot.kind is not ContractKind.of_attempt(slot.attempt):
-            # A journal would take it for another kind's slot.
+            # The journal derives a slot's kind from its attempt number, so the two must match.
             detail = f"A {slot.kind.value} has no attempt {slot.attempt}."
             raise SignerError(Reason.SIGNER_REFUSED, detail)
-        named = {(one.avs, one.number) for one in config.operator_sets}
-        if (str(operator_set.avs), operator_set.number) not in named:
-            raise SignerError(Reason.SIGNER_REFUSED, f"Its settings do not name operator set {operator_set}.")
-        if not self._vouched:
+        allowed_sets = {(set_config.avs, set_config.number) for set_config in config.operator_sets}
+        if (str(operator_set.avs), operator_set.number) not in allowed_sets:
             raise SignerError(
-                Reason.BELOW_WATERMARK, "Nobody has told the signer the chain's time since it started."
+                Reason.SIGNER_REFUSED, f"The signer's settings do not name operator set {operator_set}."
+            )
+        if not self._freshness_checked:
+            raise SignerError(
+                Reason.BELOW_WATERMARK, "The signer has not received the chain time since it started."
             )
 
 
 @dataclass(slots=True)
 class SignerServer:
-    """The service, and the connections to it. Owned by one event loop."""
+    """Manages the client connections of a `SigningService`. Must be used from a single event loop."""
 
     service: SigningService
     listen: SignerListenConfig
     group: asyncio.TaskGroup
-    _open: set[asyncio.Task[None]] = field(default_factory=set)
+    _client_tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
     def client_connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """A connection: taken, or closed at once if there are too many or it is nobody's who may ask."""
-        asker = _asker(writer)
-        if len(self._open) >= MAX_CONNECTIONS or not self._may_ask(asker):
-            log.warning("a connection is turned away", user=asker, open=len(self._open))
+        """Accept a connection, or close it if the connection limit is reached or the peer is not authorized."""
+        peer_uid = _peer_uid(writer)
+        if len(self._client_tasks) >= MAX_CONNECTIONS or not self._is_authorized(peer_uid):
+            log.warning("a connection is turned away", user=peer_uid, open=len(self._client_tasks))
             writer.close()
             return
         task = self.group.create_task(self._serve_client(reader, writer))
-        self._open.add(task)
-        task.add_done_callback(self._open.discard)
+        self._client_tasks.add(task)
+        task.add_done_callback(self._client_tasks.discard)
 
     def stop(self) -> None:
-        """Ends every connection; what is being signed is journaled, and not released."""
-        for task in self._open:
+        """Close all connections. A signature in progress is journaled but not released."""
+        for task in self._client_tasks:
             task.cancel()
 
-    def _may_ask(self, user: int | None) -> bool:
-        # Of an address, the certificate has told already.
+    def _is_authorized(self, user: int | None) -> bool:
+        # TCP clients have no user ID, and were already authenticated by their TLS certificate.
         return user is None or user in (os.getuid(), *self.listen.users)
 
     async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             while True:
-                async with asyncio.timeout(IDLE_S):
+                async with asyncio.timeout(IDLE_TIMEOUT_S):
                     head = await reader.readexactly(LENGTH_BYTES)
-                async with asyncio.timeout(FRAME_S):
-                    question = decode_question(await reader.readexactly(frame_length(head)))
-                answer = await asyncio.to_thread(self.service.answer, question)
-                if isinstance(answer, Failed):
-                    log.warning("not signed", reason=answer.reason_code, detail=answer.detail)
-                writer.write(encode_answer(answer))
-                async with asyncio.timeout(FRAME_S):
+                async with asyncio.timeout(FRAME_TIMEOUT_S):
+                    request = decode_request(await reader.readexactly(frame_length(head)))
+                response = await asyncio.to_thread(self.service.handle, request)
+                if isinstance(response, ErrorResponse):
+                    log.warning("not signed", reason=response.reason_code, detail=response.detail)
+                writer.write(encode_response(response))
+                async with asyncio.timeout(FRAME_TIMEOUT_S):
                     await writer.drain()
         except DecodeError as error:
-            # Whoever speaks like this is no agent of this release: it is told why, and not listened to any longer.
+            # The client does not speak this release's protocol. Send the error and close the connection.
             log.warning("a question that is none", reason=error.reason.code, detail=error.detail)
             with suppress(OSError):
                 writer.write(
-                    encode_answer(Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS)))
+                    encode_response(
+                        ErrorResponse(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
+                    )
                 )
         except (EOFError, OSError) as error:
-            # Also what time limits and TLS raise. The agent connects anew.
+            # Timeouts and TLS errors are also OSErrors. The agent reconnects.
             log.debug("a connection has ended", error=type(error).__name__)
         finally:
             writer.close()
@@ -196,11 +208,11 @@ class SignerServer:
 async def serving(
     config: SignerConfig, signer: OperatorSigner, clock: Callable[[], float] = time.time
 ) -> AsyncIterator[int | None]:
-    """Answers for as long as it is open. Yields its port, of an address.
+    """Serve signer requests for the duration of the context. Yields the TCP port, or None for a Unix socket.
 
-    Raises ConfigError(INVALID_CONFIG) if it can't listen there, KEY_UNUSABLE for a certificate.
+    Raises ConfigError(INVALID_CONFIG) if the server cannot listen, or KEY_UNUSABLE for an unusable TLS certificate.
     """
-    # One for each who may ask: a remote key that hangs would hold up the others, and the notes of the time with them.
+    # Use one thread per connection, so that a hanging remote key cannot block other requests or heartbeats.
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(MAX_CONNECTIONS))
     async with asyncio.TaskGroup() as group:
         server = SignerServer(SigningService(config, signer, clock), config.listen, group)
@@ -221,18 +233,20 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
     try:
         if config.socket is not None:
             return await asyncio.start_unix_server(
-                client_connected, sock=_bound(config.socket, bool(config.users))
+                client_connected, sock=_bind_unix_socket(config.socket, bool(config.users))
             )
         if config.address is None:
-            raise ConfigError(Reason.INVALID_CONFIG, "The signer listens nowhere.")
+            raise ConfigError(
+                Reason.INVALID_CONFIG, "The signer's `listen` setting has neither a socket nor an address."
+            )
         host, port = host_and_port(config.address)
         return await asyncio.start_server(
             client_connected,
             host,
             port,
-            ssl=_tls(config),
-            ssl_handshake_timeout=FRAME_S,
-            ssl_shutdown_timeout=FRAME_S,
+            ssl=_tls_context(config),
+            ssl_handshake_timeout=FRAME_TIMEOUT_S,
+            ssl_shutdown_timeout=FRAME_TIMEOUT_S,
         )
     except OSError as error:
         where = config.socket or config.address
@@ -241,34 +255,34 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
         ) from error
 
 
-def _bound(path: Path, shared: bool) -> socket.socket:
+def _bind_unix_socket(path: Path, shared: bool) -> socket.socket:
     if path.is_socket():
-        if _is_answered(path):
+        if _has_listener(path):
             raise ConfigError(Reason.INVALID_CONFIG, f"Another process listens on {path}.")
-        path.unlink()  # what a killed signer left
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        path.unlink()  # stale socket file left by a killed signer
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     mask = os.umask(0o777 & ~SOCKET_MODE)
     try:
-        made.bind(str(path))
+        listener.bind(str(path))
         if shared:
             path.chmod(SHARED_SOCKET_MODE)
     except OSError:
-        made.close()
+        listener.close()
         raise
     finally:
         os.umask(mask)
-    return made
+    return listener
 
 
-def _is_answered(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
-        asking.setblocking(False)
-        # The second: it is there, and has too many waiting.
-        return asking.connect_ex(str(path)) in (0, errno.EAGAIN)
+def _has_listener(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        probe.setblocking(False)
+        # EAGAIN means that a process is listening but its backlog is full.
+        return probe.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
-def _asker(writer: asyncio.StreamWriter) -> int | None:
-    """The user at the other end of a Unix socket, by the kernel's word; None at an address."""
+def _peer_uid(writer: asyncio.StreamWriter) -> int | None:
+    """Return the user ID of a Unix socket's peer as reported by the kernel, or None for a TCP connection."""
     connection = writer.get_extra_info("socket")
     if connection.family != socket.AF_UNIX:
         return None
@@ -277,16 +291,16 @@ def _asker(writer: asyncio.StreamWriter) -> int | None:
     return int(user)
 
 
-def _tls(config: SignerListenConfig) -> ssl.SSLContext:
+def _tls_context(config: SignerListenConfig) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
     try:
         if config.certificate_file is not None:
-            # No password is ever asked for: an encrypted key is refused instead of prompting.
+            # Pass an empty password, so that an encrypted key fails instead of prompting.
             context.load_cert_chain(config.certificate_file, config.key_file, password="")
         context.load_verify_locations(cafile=config.client_ca_file)
     except (OSError, ValueError, TypeError) as error:
-        named = f"{config.certificate_file}, {config.key_file}, {config.client_ca_file}"
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{named}: {type(error).__name__}.") from error
+        files = f"{config.certificate_file}, {config.key_file}, {config.client_ca_file}"
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{files}: {type(error).__name__}.") from error
     return context

@@ -1,10 +1,13 @@
-"""The verification pipeline: the only path from a message to a signature. Pure.
+"""The verification pipeline, which every message must pass before the agent can sign for it.
 
     message ─▶ address ─▶ chain state ─▶ rules ─▶ cause of the execution ─▶ embedded certificates ─▶ Verified
 
-Every message takes every stage. Regular phases, speculative phases, ticks, tasks and reports differ only in how
-`PipelineIO.look` reads the chain. A `Verified` is the right to sign in the message's slot. It takes the operator set,
-inputs and stake table from the chain state, so its holder chooses nothing but the handler's or reducer's result.
+Aggregators are untrusted, so every message goes through every stage. Regular phases, speculative phases, ticks, tasks
+and reports differ only in how `PipelineIO.read_snapshot` reads the chain. This module does no I/O itself.
+
+The result, `Verified`, is a capability to sign in the message's slot. Its operator set, inputs hash and operator table
+come from the chain state, so the caller can choose only the handler's or reducer's result. The signer then applies
+slashing protection, which prevents equivocation (signing two results for one slot).
 """
 
 from collections.abc import Callable, Mapping
@@ -13,10 +16,10 @@ from typing import Generic, Protocol, TypeVar, overload
 
 from agent.checks import (
     AggregatorMessage,
-    Evidence,
+    ChainSnapshot,
     Identity,
-    Objection,
-    ReportEvidence,
+    Rejection,
+    ReportSnapshot,
     check_address,
     check_proposal,
     check_report,
@@ -24,7 +27,7 @@ from agent.checks import (
     speculative_round,
 )
 from agent.series_checks import (
-    check_nothing_left_out,
+    check_no_ticks_omitted,
     check_series_proposal,
     check_tick_certificate,
     scope_of,
@@ -32,7 +35,7 @@ from agent.series_checks import (
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
@@ -45,7 +48,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.speculation import can_go_ahead
+from hourglass.workflow.speculation import can_run_speculatively
 from messages.types import (
     Attestation,
     Observation,
@@ -57,14 +60,15 @@ from messages.types import (
 )
 
 NO_INPUTS = InputsHash(bytes(WORD_BYTES))
-"""A report's inputs hash: no handler computes a report."""
+"""The inputs hash of a cross-chain report. It is zero because no handler computes a report."""
 ABOVE_ANY_WATERMARK = ChainTime(2**40)
-"""A report's `began`. The journal's watermark protects against slashing, and reports are not slashable. This is the
-largest time that remote signers of all releases accept."""
-NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "Its aggregate signature does not verify.")
+"""The `began` time of a cross-chain report, which bypasses the journal's watermark. The watermark protects against
+slashing, and reports are not slashable. This is the largest time that remote signers of all releases accept.
+"""
+NOT_CERTIFIED = Rejection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
 
 Message = AggregatorMessage | ReportRequest
-E = TypeVar("E", Evidence, ReportEvidence)
+E = TypeVar("E", ChainSnapshot, ReportSnapshot)
 KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
 """Returns the tick certificates that the agent has already verified under this scope."""
 
@@ -83,44 +87,46 @@ class Origin:
 
 
 class SigningIO(Protocol):
-    """The operator's signer."""
+    """The pipeline's asynchronous interface to the operator's signer."""
 
-    async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
-        """Journal and sign an observation. Return the earlier one if the slot has one."""
+    async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
+        """Sign and journal an observation. If the slot already has an observation, return that one."""
         ...
 
-    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
+    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Rejection:
         """Journal and sign a result."""
         ...
 
 
 class PipelineIO(Protocol):
-    """The pipeline's I/O. A failure is returned as an `Objection`, never raised."""
+    """The pipeline's I/O. A failure is returned as an `Rejection`, never raised."""
 
     @property
     def signing(self) -> SigningIO:
         """The operator's signer."""
         ...
 
-    async def look(self, slot: ObservationSlot, message: Message) -> Evidence | ReportEvidence | Objection:
-        """Read the slot's state from the chain. The message only says where to look."""
+    async def read_snapshot(
+        self, slot: ObservationSlot, message: Message
+    ) -> ChainSnapshot | ReportSnapshot | Rejection:
+        """Read the slot's state from the chain. The message only identifies what to read and is not trusted."""
         ...
 
-    async def check_cause(self, origin: Origin) -> bytes | Objection | None:
+    async def check_cause(self, origin: Origin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution.
 
         Returns the payload for handlers if the on-chain one holds only the hash of the event's data.
         """
         ...
 
-    async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
+    async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the aggregate signatures of these ticks are valid."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Verified(Generic[E]):
-    """The right to sign in one slot. It is useless without the unsigned values, which only this package can create."""
+    """A capability to sign in one slot, issued by `verify`. Only this package can create its unsigned values."""
 
     evidence: E
     """The chain state against which the message was verified."""
@@ -128,12 +134,12 @@ class Verified(Generic[E]):
     _attestation: UnsignedAttestation | None = None
     _observation: UnsignedObservation | None = None
 
-    async def attest(self, result: bytes) -> Attestation | Objection:
+    async def attest(self, result: bytes) -> Attestation | Rejection:
         """Sign the slot's result."""
         assert self._attestation is not None, "the message does not call for a result"
         return await self._signing.attest(replace(self._attestation, result=result))
 
-    async def observe(self, value: bytes) -> Observation | Objection:
+    async def observe(self, value: bytes) -> Observation | Rejection:
         """Sign the operator's own observation."""
         assert self._observation is not None, "the message does not call for an observation"
         return await self._signing.observe(replace(self._observation, value=value))
@@ -141,125 +147,131 @@ class Verified(Generic[E]):
 
 @overload
 async def verify(
-    message: AggregatorMessage, me: Identity, io: PipelineIO, known: KnownTicks = ...
-) -> Verified[Evidence] | Objection: ...
+    message: AggregatorMessage, identity: Identity, io: PipelineIO, known: KnownTicks = ...
+) -> Verified[ChainSnapshot] | Rejection: ...
 @overload
 async def verify(
-    message: ReportRequest, me: Identity, io: PipelineIO
-) -> Verified[ReportEvidence] | Objection: ...
+    message: ReportRequest, identity: Identity, io: PipelineIO
+) -> Verified[ReportSnapshot] | Rejection: ...
 async def verify(
-    message: Message, me: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
-) -> Verified[Evidence] | Verified[ReportEvidence] | Objection:
-    """Verify a message against the chain, and return the right to sign for it or the reason for rejecting it."""
+    message: Message, identity: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
+) -> Verified[ChainSnapshot] | Verified[ReportSnapshot] | Rejection:
+    """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
-    if objection := check_address(slot, me) or _check_kind(message):
-        return objection
-    evidence = await io.look(slot, message)
-    if isinstance(evidence, Objection):
-        return evidence
-    if objection := _check_rules(message, evidence, me, known):
-        return objection
-    payload = await io.check_cause(_origin(slot, message, evidence))
-    if isinstance(payload, Objection):
+    if rejection := check_address(slot, identity) or _check_kind(message):
+        return rejection
+    snapshot = await io.read_snapshot(slot, message)
+    if isinstance(snapshot, Rejection):
+        return snapshot
+    if rejection := _check_rules(message, snapshot, identity, known):
+        return rejection
+    payload = await io.check_cause(_origin(slot, message, snapshot))
+    if isinstance(payload, Rejection):
         return payload
-    if objection := await _check_tick_signatures(message, evidence, io, known):
-        return objection
-    if isinstance(evidence, ReportEvidence):
-        return Verified(evidence, io.signing, _unsigned_report(slot, evidence))
-    return _grant(message, evidence if payload is None else replace(evidence, payload=payload), io.signing)
+    if rejection := await _check_tick_signatures(message, snapshot, io, known):
+        return rejection
+    if isinstance(snapshot, ReportSnapshot):
+        return Verified(snapshot, io.signing, _unsigned_report(slot, snapshot))
+    return _grant_signing(
+        message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing
+    )
 
 
-def _check_kind(message: Message) -> Objection | None:
-    """The slot's kind selects the digest, so a mismatch would get a result signed as something else."""
+def _check_kind(message: Message) -> Rejection | None:
+    """Check that the message type matches the slot kind. The kind selects the digest format that gets signed."""
     kind = message.slot.kind
     if isinstance(message, ReportRequest) == (kind is ContractKind.REPORT):
         return None
-    return Objection(Reason.WRONG_CONTRACT, f"A {type(message).__name__} cannot name the slot of a {kind}.")
+    return Rejection(Reason.WRONG_CONTRACT, f"A {type(message).__name__} cannot name the slot of a {kind}.")
 
 
 def _check_rules(
-    message: Message, evidence: Evidence | ReportEvidence, me: Identity, known: KnownTicks
-) -> Objection | None:
+    message: Message, snapshot: ChainSnapshot | ReportSnapshot, identity: Identity, known: KnownTicks
+) -> Rejection | None:
     if isinstance(message, ReportRequest):
-        assert isinstance(evidence, ReportEvidence)
-        return check_report(message, evidence, me)
-    assert isinstance(evidence, Evidence)
+        assert isinstance(snapshot, ReportSnapshot)
+        return check_report(message, snapshot, identity)
+    assert isinstance(snapshot, ChainSnapshot)
     match message:
         case PhaseRequest():
-            return check_request(message, evidence, me)
+            return check_request(message, snapshot, identity)
         case Proposal():
-            return check_proposal(message, evidence, me)
+            return check_proposal(message, snapshot, identity)
         case SeriesProposal():
-            seen = known(scope_of(message.slot.observation_slot, evidence))
-            return check_series_proposal(message, evidence, me, seen)
+            seen = known(scope_of(message.slot.observation_slot, snapshot))
+            return check_series_proposal(message, snapshot, identity, seen)
         case TickCertificate():
-            return check_tick_certificate(message, evidence)
+            return check_tick_certificate(message, snapshot)
 
 
-def _origin(slot: ObservationSlot, message: Message, evidence: Evidence | ReportEvidence) -> Origin:
-    if isinstance(evidence, ReportEvidence):
-        return Origin(slot.kind, evidence.execution_id, evidence.head, evidence.payload)
+def _origin(slot: ObservationSlot, message: Message, snapshot: ChainSnapshot | ReportSnapshot) -> Origin:
+    if isinstance(snapshot, ReportSnapshot):
+        return Origin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
-    head = evidence.view.block, evidence.view.as_of
-    return Origin(slot.kind, slot.execution_id, head, payload, evidence.phase.is_stream)
+    head = snapshot.view.block, snapshot.view.as_of
+    return Origin(slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream)
 
 
 async def _check_tick_signatures(
-    message: Message, evidence: Evidence | ReportEvidence, io: PipelineIO, known: KnownTicks
-) -> Objection | None:
-    match message, evidence:
-        case TickCertificate(), Evidence() as phase:
+    message: Message, snapshot: ChainSnapshot | ReportSnapshot, io: PipelineIO, known: KnownTicks
+) -> Rejection | None:
+    match message, snapshot:
+        case TickCertificate(), ChainSnapshot() as phase:
             ticks: tuple[CertifiedTick, ...] = (message.certified,)
             scope = scope_of(message.slot, phase)
-        case SeriesProposal(), Evidence() as phase:
+        case SeriesProposal(), ChainSnapshot() as phase:
             ticks, scope = message.certified, scope_of(message.slot.observation_slot, phase)
         case _:
             return None
     seen = known(scope)
     unseen = tuple(tick for tick in ticks if seen.get(tick.tick) != tick)
-    if unseen and not await io.verify(unseen, scope):
+    if unseen and not await io.verify_tick_signatures(unseen, scope):
         return NOT_CERTIFIED
     if isinstance(message, SeriesProposal):
         # Another tick certificate may have arrived during the pairing check.
-        return check_nothing_left_out(message, known(scope), phase)
+        return check_no_ticks_omitted(message, known(scope), phase)
     return None
 
 
-def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified[Evidence]:
-    """Grant what the message calls for: a result, an observation, or nothing."""
-    view, plan, tick = evidence.view, PLANS[evidence.view.phase_type], message.slot.tick
+def _grant_signing(message: Message, snapshot: ChainSnapshot, signing: SigningIO) -> Verified[ChainSnapshot]:
+    """Build the capability that the message needs: to sign a result, to sign an observation, or to sign nothing."""
+    view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():
-            return Verified(evidence, signing, _unsigned_result(message.slot, evidence, not plan.ticks))
+            return Verified(snapshot, signing, _unsigned_result(message.slot, snapshot, not plan.ticks))
         case PhaseRequest() if not plan.observes:
-            slot = message.slot.in_round(speculative_round(message) if evidence.is_ahead else Round(0))
-            can_speculate = can_go_ahead(evidence.phase, message.dependency_results)
-            return Verified(evidence, signing, _unsigned_result(slot, evidence, can_speculate))
-        case PhaseRequest() if plan.ticks == (tick != 0) and not evidence.seconds_until(tick):
-            observed = message.slot.at_tick(OBSERVED_AHEAD) if evidence.is_ahead else message.slot
+            slot = message.slot.in_round(speculative_round(message) if snapshot.is_speculative else Round(0))
+            can_speculate = can_run_speculatively(snapshot.phase, message.dependency_results)
+            return Verified(snapshot, signing, _unsigned_result(slot, snapshot, can_speculate))
+        case PhaseRequest() if plan.ticks == (tick != 0) and not snapshot.seconds_until(tick):
+            observed = (
+                message.slot.at_tick(SPECULATIVE_OBSERVATION_TICK)
+                if snapshot.is_speculative
+                else message.slot
+            )
             unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
-            return Verified(evidence, signing, _observation=unsigned)
+            return Verified(snapshot, signing, _observation=unsigned)
         case _:
-            return Verified(evidence, signing)
+            return Verified(snapshot, signing)
 
 
-def _unsigned_result(slot: Slot, evidence: Evidence, can_speculate: bool) -> UnsignedAttestation:
-    view = evidence.view
-    if evidence.execution_start is not None:
+def _unsigned_result(slot: Slot, snapshot: ChainSnapshot, can_speculate: bool) -> UnsignedAttestation:
+    view = snapshot.view
+    if snapshot.execution_start is not None:
         # A speculative round can be signed at any time after the execution's start.
-        began = evidence.execution_start
-    elif can_speculate and slot.round == 0 and evidence.speculation_since is not None:
+        began = snapshot.execution_start
+    elif can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
         # Round 0 must not contradict a speculative signature, which the journal may have lost before the phase began.
-        began = evidence.speculation_since
+        began = snapshot.speculation_since
     else:
-        began = evidence.schedule.signable_since(slot.tick) if slot.tick else view.started_at
+        began = snapshot.schedule.signable_since(slot.tick) if slot.tick else view.started_at
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
-    return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(evidence.table))
+    return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(snapshot.table))
 
 
-def _unsigned_report(slot: ObservationSlot, evidence: ReportEvidence) -> UnsignedAttestation:
-    table = evidence.table
+def _unsigned_report(slot: ObservationSlot, snapshot: ReportSnapshot) -> UnsignedAttestation:
+    table = snapshot.table
     pinned = table.operator_set, NO_INPUTS, table.reference_timestamp
     return UnsignedAttestation(
         slot.in_round(Round(0)), *pinned, b"", ABOVE_ANY_WATERMARK, _ecdsa_domain(table)

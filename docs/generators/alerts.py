@@ -1,11 +1,11 @@
-"""The alerts as Prometheus takes them."""
+"""Generates the Prometheus alerting rules file from the built-in alert rules."""
 
 import json
 
 from hourglass.monitoring.alerts.expressions import prometheus_duration
 from hourglass.monitoring.alerts.rules import RULES, Rule
 
-NOTE = """\
+HEADER = """\
 # Alerts for agents and aggregators. `promtool test rules alerts_test.yaml` shows when each fires.
 # Written by docs/generate.py from hourglass/monitoring/alerts/rules.py: change that, then run `make docs`.
 groups:
@@ -15,11 +15,11 @@ groups:
 
 
 def page() -> str:
-    """deploy/monitoring/alerts.yaml."""
-    return NOTE + "\n".join(map(_rule, RULES))
+    """Return the contents of `deploy/monitoring/alerts.yaml`."""
+    return HEADER + "\n".join(map(_format_rule, RULES))
 
 
-def _rule(rule: Rule) -> str:
+def _format_rule(rule: Rule) -> str:
     lines = [
         f"- alert: {rule.name}",
         "  expr: >-",

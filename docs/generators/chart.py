@@ -1,4 +1,7 @@
-"""What the Helm chart takes: its own values and the settings of the nodes, so that Helm refuses what either would."""
+"""Generates the JSON schema of the Helm chart's values.
+
+The schema includes the node settings, so that Helm rejects an invalid node configuration at install time.
+"""
 
 import json
 from typing import Any
@@ -16,28 +19,28 @@ PROGRAMS: dict[str, type[BaseModel]] = {
 }
 ADDED_BY_THE_CHART = frozenset({"journal", "api"})
 
-TEXT = {"type": "string"}
+STRING = {"type": "string"}
 NAMES = {"type": "array", "items": {"type": "string", "minLength": 1}, "uniqueItems": True}
-SWITCH = {"type": "boolean"}
+BOOLEAN = {"type": "boolean"}
 KUBERNETES_OBJECT = {"type": "object"}
 KUBERNETES_OBJECTS = {"type": "array", "items": KUBERNETES_OBJECT}
 
 
-def _section(**properties: Any) -> dict[str, Any]:
+def _object_schema(**properties: Any) -> dict[str, Any]:
     return {"type": "object", "additionalProperties": False, "properties": properties}
 
 
-VALUES = _section(
+VALUES = _object_schema(
     program={"enum": list(PROGRAMS)},
     config=KUBERNETES_OBJECT,
     secrets=NAMES,
-    accounts=_section(secrets=NAMES, files={**NAMES, "minItems": 1}),
-    journal=_section(
-        size=TEXT, storageClassName=TEXT, accessMode={"enum": ["ReadWriteOncePod", "ReadWriteOnce"]}
+    accounts=_object_schema(secrets=NAMES, files={**NAMES, "minItems": 1}),
+    journal=_object_schema(
+        size=STRING, storageClassName=STRING, accessMode={"enum": ["ReadWriteOncePod", "ReadWriteOnce"]}
     ),
-    image=_section(
-        repository=TEXT,
-        tag=TEXT,
+    image=_object_schema(
+        repository=STRING,
+        tag=STRING,
         digest={"type": "string", "pattern": "^(sha256:[0-9a-f]{64})?$"},
         pullPolicy={"enum": ["Always", "IfNotPresent", "Never"]},
     ),
@@ -52,32 +55,39 @@ VALUES = _section(
     nodeSelector=KUBERNETES_OBJECT,
     tolerations=KUBERNETES_OBJECTS,
     affinity=KUBERNETES_OBJECT,
-    podDisruptionBudget=_section(maxUnavailable={"type": ["integer", "string", "null"]}),
-    networkPolicy=_section(enabled=SWITCH, **{"from": KUBERNETES_OBJECTS, "egress": KUBERNETES_OBJECTS}),
-    serviceMonitor=_section(enabled=SWITCH, interval=TEXT, labels=KUBERNETES_OBJECT),
+    podDisruptionBudget=_object_schema(maxUnavailable={"type": ["integer", "string", "null"]}),
+    networkPolicy=_object_schema(
+        enabled=BOOLEAN, **{"from": KUBERNETES_OBJECTS, "egress": KUBERNETES_OBJECTS}
+    ),
+    serviceMonitor=_object_schema(enabled=BOOLEAN, interval=STRING, labels=KUBERNETES_OBJECT),
     **{"global": KUBERNETES_OBJECT},
 )
-"""`global` is what Helm itself gives to a chart inside another one."""
+"""Schema of the chart's own values. Helm adds `global` when the chart is used as a subchart."""
 
 
 def schema() -> str:
-    """deploy/helm/hourglass/values.schema.json."""
-    named, shared = models_json_schema([(model, "validation") for model in PROGRAMS.values()])
+    """Return the contents of `deploy/helm/hourglass/values.schema.json`."""
+    model_schemas, shared = models_json_schema([(model, "validation") for model in PROGRAMS.values()])
     definitions = shared["$defs"]
     for model in PROGRAMS.values():
         required = definitions[model.__name__]["required"]
-        definitions[model.__name__]["required"] = [one for one in required if one not in ADDED_BY_THE_CHART]
-    whole = {
+        definitions[model.__name__]["required"] = [
+            setting for setting in required if setting not in ADDED_BY_THE_CHART
+        ]
+    values_schema = {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Values of the Hourglass chart",
         **VALUES,
-        "allOf": [_settings_of(program, named[model, "validation"]) for program, model in PROGRAMS.items()],
+        "allOf": [
+            _config_schema_for(program, model_schemas[model, "validation"])
+            for program, model in PROGRAMS.items()
+        ],
         "$defs": definitions,
     }
-    return json.dumps(whole, indent=2, ensure_ascii=False) + "\n"
+    return json.dumps(values_schema, indent=2, ensure_ascii=False) + "\n"
 
 
-def _settings_of(program: str, settings: dict[str, Any]) -> dict[str, Any]:
-    # An empty `config` is the chart's own to refuse: it says what to do.
+def _config_schema_for(program: str, settings: dict[str, Any]) -> dict[str, Any]:
+    # The schema accepts an empty `config`, because the chart's templates reject it with a more helpful message.
     given = {"program": {"const": program}, "config": {"minProperties": 1}}
     return {"if": {"properties": given}, "then": {"properties": {"config": settings}}}

@@ -1,4 +1,4 @@
-"""What operators and users type: the settings of each node, and the commands."""
+"""Generates the configuration reference, the JSON schemas of the settings, and the command reference."""
 
 import json
 import re
@@ -17,9 +17,15 @@ from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig, HeadersConfig
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.app import app
-from hourglass.cli.config.model_fields import is_list, is_map, part_of, required, section
-from hourglass.cli.config.models import SettingsKind, model_of
-from hourglass.cli.config.schema import one_line, schema_of, words_of
+from hourglass.cli.config.model_fields import (
+    child_annotation,
+    is_list,
+    is_map,
+    section_model,
+    unwrap_annotation,
+)
+from hourglass.cli.config.models import SettingsKind, load_settings_model
+from hourglass.cli.config.schema import build_schema, one_line, setting_descriptions
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 
 TITLES = {
@@ -39,57 +45,61 @@ SHARED: dict[type[BaseModel], tuple[str, str]] = {
     AlertsConfig: ("Block `alerts`", "alerts."),
     TracingConfig: ("Block `tracing`", "tracing."),
 }
-"""Blocks that several files have: the heading of the one table that each has, and how its settings begin there."""
-HEAD = ("setting", "type", "default", "meaning")
-NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
+"""Settings blocks that appear in several files, each with the heading of its table and the prefix of its setting names.
+"""
+TABLE_HEADER = ("Setting", "Type", "Default", "Description")
+TYPE_NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
 INTRODUCTION = """\
-Each node reads one YAML file, and refuses unknown settings. Environment variables override the file: `bus.url` is
-`HOURGLASS_BUS__URL`. [configure-a-node.md](../operators/configure-a-node.md) shows how to check a file and see which
-values apply. Settings that end in `_s` take seconds, or a duration such as `200ms`, `5m` or `1h30m`.
-Editors and tools can use the JSON schemas in [schemas](schemas).
+Each node reads one YAML file and rejects unknown settings. Environment variables override the file: for example,
+`HOURGLASS_BUS__URL` sets `bus.url`. [Configure a node](../operators/configure-a-node.md) shows how to validate a file
+and print the effective values. Settings whose names end in `_s` take a number of seconds, or a duration such as
+`200ms`, `5m` or `1h30m`.
+
+JSON schemas are available for editors and other tools: [agent](schemas/agent.json), [signer](schemas/signer.json),
+[aggregator](schemas/aggregator.json), [network](schemas/network.json) and [project](schemas/project.json).
 """
 
 
 def settings() -> str:
-    """docs/reference/configuration.md."""
+    """Render docs/reference/configuration.md."""
     lines = [NOTE + "# Configuration\n", INTRODUCTION]
     for kind, title in TITLES.items():
         lines += [f"## {title}\n"]
-        lines += table(HEAD, _rows(model_of(kind)))
+        lines += table(TABLE_HEADER, _rows(load_settings_model(kind)))
     for model, (title, prefix) in SHARED.items():
-        lines += [f"## {title}\n", one_line(model.__doc__) + "\n", *table(HEAD, _rows(model, prefix))]
+        lines += [f"## {title}\n", one_line(model.__doc__) + "\n", *table(TABLE_HEADER, _rows(model, prefix))]
     return "\n".join(lines)
 
 
 def schema(kind: SettingsKind) -> Callable[[], str]:
-    """Writes docs/reference/schemas/KIND.json."""
-    return lambda: json.dumps(schema_of(kind), indent=2) + "\n"
+    """Return a function that renders docs/reference/schemas/KIND.json."""
+    return lambda: json.dumps(build_schema(kind), indent=2) + "\n"
 
 
 def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]:
-    words = words_of(model)
+    descriptions = setting_descriptions(model)
     for name, info in model.model_fields.items():
-        default = "required" if info.default is PydanticUndefined else f"`{_plain(info.default)}`"
+        default = "required" if info.default is PydanticUndefined else f"`{_format_default(info.default)}`"
         repeated = is_list(info.annotation)
-        inner = section(part_of(info.annotation, 0) if repeated else info.annotation)
+        inner = section_model(child_annotation(info.annotation, 0) if repeated else info.annotation)
         if inner in SHARED:
             anchor = re.sub(r"[^\w\- ]", "", SHARED[inner][0].lower()).replace(" ", "-")
             kind = f"[{'list' if repeated else 'block'}](#{anchor})"
-            yield f"`{prefix}{name}`", kind, default, words.get(name, one_line(inner.__doc__))
+            yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
             continue
         if inner is None:
-            yield f"`{prefix}{name}`", f"`{_name(info.annotation)}`", default, words.get(name, "")
+            yield f"`{prefix}{name}`", f"`{_type_name(info.annotation)}`", default, descriptions.get(name, "")
             continue
         if not issubclass(type(info.default), BaseModel) and (
-            repeated or words.get(name) or info.default is None
+            repeated or descriptions.get(name) or info.default is None
         ):
             kind = "list" if repeated else "block"
-            yield f"`{prefix}{name}`", kind, default, words.get(name, one_line(inner.__doc__))
+            yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
         yield from _rows(inner, f"{prefix}{name}{'[]' if repeated else ''}.")
 
 
-def _plain(default: object) -> object:
-    """A default as a reader of YAML writes it."""
+def _format_default(default: object) -> object:
+    """Format a default value for the settings table."""
     match default:
         case None:
             return "none"
@@ -103,48 +113,52 @@ def _plain(default: object) -> object:
             return default if isinstance(default, str) else json.dumps(default)
 
 
-def _name(annotation: Any) -> str:
-    """A type as a reader of YAML knows it."""
-    kind = required(annotation)
+def _type_name(annotation: Any) -> str:
+    """Return the YAML-oriented name of a type annotation."""
+    kind = unwrap_annotation(annotation)
     if is_list(annotation):
-        return f"list of {_name(get_args(kind)[0])}"
+        return f"list of {_type_name(get_args(kind)[0])}"
     if is_map(annotation):
-        return "map of " + " to ".join(_name(one) for one in get_args(kind))
-    return NAMES.get(kind, "value")
+        return "map of " + " to ".join(_type_name(argument) for argument in get_args(kind))
+    return TYPE_NAMES.get(kind, "value")
 
 
-SHARED_BY = 10
-"""Commands that must have an option alike before it is described only once."""
+COMMON_OPTION_THRESHOLD = 10
+"""Minimum number of commands that must share an option for it to be listed once, as a common option."""
 COMPLETION = """\
-`hourglass --install-completion` adds completion to your shell: bash, zsh, fish or PowerShell. It completes commands,
-options and their values, operators, and recent executions of the network in use.
+`hourglass --install-completion` installs shell completion for bash, zsh, fish or PowerShell. It completes commands,
+options and their values, operators, and recent executions on the current network.
 """
 
 
 def commands() -> str:
-    """docs/reference/commands.md: every command, as `--help` has it."""
+    """Render docs/reference/commands.md from each command's `--help` text."""
     root: Any = typer.main.get_command(app)
     found = [(path, command, _options(command)) for path, command in _walk(root, "hourglass")]
     used = Counter(row for _, _, rows in found for row in rows)
-    common = [row for row, times in used.items() if times >= SHARED_BY]
+    common = [row for row, times in used.items() if times >= COMMON_OPTION_THRESHOLD]
     lines = [
         NOTE + "# Commands\n",
         "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.\n",
         COMPLETION,
-        "Many commands have these options:\n",
-        *table(("option", "meaning"), common),
+        "The following options are common to many commands:\n",
+        *table(("Option", "Description"), common),
     ]
     for path, command, rows in found:
         lines += [f"## `{path}`\n", (command.help or "").strip() + "\n"]
         if own := [row for row in rows if row not in common]:
-            lines += table(("option", "meaning"), own)
+            lines += table(("Option", "Description"), own)
         if shared := [name for name, _ in common if name in dict(rows) and name not in dict(own)]:
             lines += [f"Common options: {'; '.join(shared)}.\n"]
     return "\n".join(lines)
 
 
 def _options(command: Any) -> list[tuple[str, str]]:
-    return [(_spelled(one), getattr(one, "help", "") or "") for one in command.params if one.name != "help"]
+    return [
+        (_format_option(parameter), getattr(parameter, "help", "") or "")
+        for parameter in command.params
+        if parameter.name != "help"
+    ]
 
 
 def _walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
@@ -155,7 +169,7 @@ def _walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
         yield path, command
 
 
-def _spelled(option: Any) -> str:
+def _format_option(option: Any) -> str:
     if option.param_type_name == "argument":
         return f"`{(option.metavar or option.name).upper()}`"
-    return ", ".join(f"`{one}`" for one in option.opts)
+    return ", ".join(f"`{flag}`" for flag in option.opts)

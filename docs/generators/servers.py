@@ -1,4 +1,4 @@
-"""The settings of NATS servers, one of each kind, as `hourglass bus init` writes them."""
+"""Generates example NATS configurations (single server, cluster, leaf node) with the code of `hourglass bus init`."""
 
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -16,8 +16,8 @@ from messages.node_permissions import agent_access, aggregator_access, author_ac
 from messages.subjects import agent_consumer, aggregator_consumer
 
 FILES = ("nats.conf", "links.conf", "users.conf")
-THERE = Path("/etc/nats")
-SETS = (OperatorSetId(Address(b"\x11" * 20), 1),)
+INSTALL_DIR = Path("/etc/nats")
+OPERATOR_SETS = (OperatorSetId(Address(b"\x11" * 20), 1),)
 ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b"\x99" * 20)
 AUTHOR = Address(b"\xcc" * 20)
 KEYS = {
@@ -27,11 +27,11 @@ KEYS = {
     author_name(AUTHOR): "UBXDERE7EKFPX3NB5ZXQ224QXQOPSP4WAWN5FHXMEHII5Z7WBUVPMV6G",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
-"""Nobody has their seeds: whoever copies the files without a change lets in nobody."""
+"""Example public keys. Nobody holds their seeds, so an unchanged copy of the files grants access to nobody."""
 
 
 def pages() -> dict[str, Callable[[], str]]:
-    """Each file below deploy/nats, and what writes it."""
+    """Map each generated file under `deploy/nats` to the function that returns its contents."""
     return {
         f"{kind}/{name}": partial(_page, kind, name)
         for kind in ("server", "cluster", "leaf")
@@ -40,12 +40,12 @@ def pages() -> dict[str, Callable[[], str]]:
 
 
 def _page(kind: str, name: str) -> str:
-    return _written()[f"{kind}/{name}"]
+    return _generate_all_files()[f"{kind}/{name}"]
 
 
 @cache
-def _written() -> dict[str, str]:
-    alone = Topology((Server(("nats.example.org",), monitor_port=MONITOR_PORT),))
+def _generate_all_files() -> dict[str, str]:
+    single_server = Topology((Server(("nats.example.org",), monitor_port=MONITOR_PORT),))
     cluster = Topology(
         tuple(
             Server((f"nats-{number}.example.org",), name=f"nats-{number}", monitor_port=MONITOR_PORT)
@@ -57,28 +57,32 @@ def _written() -> dict[str, str]:
                 (agent_consumer(BOB),),
             ),
         ),
-        servers_in=THERE,
+        servers_in=INSTALL_DIR,
     )
     return (
-        _files("server", alone, "")
-        | _files("cluster", cluster, "servers/nats-1")
-        | _files("leaf", cluster, "servers/site")
+        _generate_server_files("server", single_server, "")
+        | _generate_server_files("cluster", cluster, "servers/nats-1")
+        | _generate_server_files("leaf", cluster, "servers/site")
     )
 
 
-def _files(kind: str, place: Topology, server: str) -> dict[str, str]:
+def _generate_server_files(kind: str, topology: Topology, server: str) -> dict[str, str]:
     with TemporaryDirectory() as name:
         folder = Path(name).resolve()
         (folder / NODES).write_text(yaml.safe_dump(KEYS), "utf-8")
-        write_bus(folder, _members(), place, datetime.now(UTC))
+        write_bus(folder, _members(), topology, datetime.now(UTC))
         return {
-            f"{kind}/{file}": (folder / server / file).read_text("utf-8").replace(str(folder), str(THERE))
+            f"{kind}/{file}": (folder / server / file)
+            .read_text("utf-8")
+            .replace(str(folder), str(INSTALL_DIR))
             for file in FILES
         }
 
 
 def _members() -> tuple[BusMember, ...]:
-    plans: dict[str, Access] = {agent_consumer(one): agent_access(one, SETS) for one in (ALICE, BOB)}
-    plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, SETS)
+    plans: dict[str, Access] = {
+        agent_consumer(operator): agent_access(operator, OPERATOR_SETS) for operator in (ALICE, BOB)
+    }
+    plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, OPERATOR_SETS)
     plans[author_name(AUTHOR)] = author_access(AUTHOR)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

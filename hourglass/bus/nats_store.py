@@ -31,7 +31,7 @@ from hourglass.bus.buckets import (
     get_message,
 )
 from hourglass.bus.nats_connection import NatsConnection
-from hourglass.bus.permissions import create, update
+from hourglass.bus.permissions import stream_create_subject, stream_update_subject
 from hourglass.bus.store import Progress
 from hourglass.errors import BusError, RefusedError
 from hourglass.reasons import Reason
@@ -178,7 +178,7 @@ class NatsStore:
 
     async def _ensure_bucket(self, bucket: Bucket) -> int:
         """Create the bucket, or adapt it to the account's limit and the cluster. Return its capacity in bytes."""
-        found = await self.connection.stream_seen(bucket.stream)
+        found = await self.connection.fetch_stream_info(bucket.stream)
         limits = (await self._request(ACCOUNT_INFO, None))["limits"]
         replicas = min(self.connection.config.replicas or BUCKET_REPLICAS, BUCKET_REPLICAS)
         replicas = replicas if self.connection.client.is_clustered else 1
@@ -187,7 +187,9 @@ class NatsStore:
         capacity: int = limits["max_storage"] // replicas - HEADROOM_BYTES if has_quota else bucket.max_bytes
         if found is not None:
             if has_quota and found["config"]["max_bytes"] != capacity:
-                await self._request(update(bucket.stream), found["config"] | {"max_bytes": capacity})
+                await self._request(
+                    stream_update_subject(bucket.stream), found["config"] | {"max_bytes": capacity}
+                )
             elif found["config"]["max_bytes"] > 0:
                 capacity = found["config"]["max_bytes"]
             return capacity
@@ -202,14 +204,14 @@ class NatsStore:
             "allow_direct": True,
             "num_replicas": replicas,
         }
-        await self._request(create(bucket.stream), config)
+        await self._request(stream_create_subject(bucket.stream), config)
         return capacity
 
     async def _append(self, subject: str, payload: bytes, headers: dict[str, str]) -> int:
         """Store a message and return its sequence number."""
 
         async def publish() -> int:
-            async with self.connection.refusals.raised(subject):
+            async with self.connection.refusals.raise_on_rejection(subject):
                 acknowledgement = await self.connection.jetstream.publish(
                     subject, payload, self.connection.config.publish_timeout_s, headers=dict(headers)
                 )
@@ -219,7 +221,7 @@ class NatsStore:
 
     async def _request(self, subject: str, body: dict[str, Any] | None) -> dict[str, Any]:
         payload = b"" if body is None else json.dumps(body).encode()
-        return await self.connection.ask(subject, payload, self.connection.config.publish_timeout_s)
+        return await self.connection.api_request(subject, payload, self.connection.config.publish_timeout_s)
 
 
 class _NoBucketError(Exception):

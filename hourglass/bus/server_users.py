@@ -19,7 +19,14 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from hourglass.bus.buckets import HEADROOM_BYTES, MAX_MESSAGE_BYTES, Bucket, get_message
-from hourglass.bus.permissions import ASKED, PASSED_ON, Permissions, from_leaf, is_pull, upload_subjects
+from hourglass.bus.permissions import (
+    FORWARDED_JS_API_PREFIX,
+    JS_API_PREFIX,
+    Permissions,
+    forwarded_subject,
+    is_pull,
+    upload_subjects,
+)
 from hourglass.bus.server_settings import quote, quote_list
 
 CLUSTER = """\
@@ -117,7 +124,7 @@ class Site:
     """The nodes that connect through the leaf node, by name."""
 
 
-def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site], replicas: int = 1) -> str:
+def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], replicas: int = 1) -> str:
     """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name.
 
     `replicas` is the number of copies of each bucket.
@@ -129,29 +136,31 @@ def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site], repli
     users = {name: user for name, user in users.items() if user.bucket is None}
     downloads = tuple(get_message(bucket.stream) for bucket in authors)
     bucket_imports = [_import(get_message(bucket.stream), bucket.name) for bucket in authors]
-    guests = {name: _asking(user, downloads) for name, user in users.items() if user.is_guest}
-    subjects_by_account = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
+    guests = {
+        name: _with_forwarded_subjects(user, downloads) for name, user in users.items() if user.is_guest
+    }
+    subjects_by_account = {GUESTS: _unique_subjects(users[name].permissions.publish for name in guests)}
     subjects_by_account |= {
-        name: _all_of(user.permissions.publish for user in site.users.values())
+        name: _unique_subjects(user.permissions.publish for user in site.users.values())
         for name, site in sites.items()
     }
     readers = tuple(subjects_by_account)
     subjects_by_account |= {
-        bucket.name: _all_of(user.permissions.publish for user in owners.values())
+        bucket.name: _unique_subjects(user.permissions.publish for user in owners.values())
         for bucket, owners in authors.items()
     }
     accounts_by_subject = {
         subject: [
             name for name, account_subjects in subjects_by_account.items() if subject in account_subjects
         ]
-        for subject in _all_of(subjects_by_account.values())
+        for subject in _unique_subjects(subjects_by_account.values())
     }
     return CLUSTER.format(
         hosts=_users({name: user for name, user in users.items() if name not in guests}, "      "),
         exports="\n".join(_export(*entry) for entry in accounts_by_subject.items()),
         guests=_users(guests, "      "),
-        asked=ASKED,
-        passed=PASSED_ON,
+        asked=JS_API_PREFIX,
+        passed=FORWARDED_JS_API_PREFIX,
         imports="\n".join([*map(_import, subjects_by_account[GUESTS]), *bucket_imports]),
         sites="".join(
             SITE.format(
@@ -176,7 +185,7 @@ def _author_account(
     replicas: int,
 ) -> str:
     """Render an author's account. Requests on `imported` go to the main account, and all others stay in this one."""
-    publish = (*map(from_leaf, imported), *upload_subjects(bucket))
+    publish = (*map(forwarded_subject, imported), *upload_subjects(bucket))
     users = {
         name: replace(user, permissions=replace(user.permissions, publish=publish))
         for name, user in owners.items()
@@ -188,13 +197,15 @@ def _author_account(
         account_bytes=(bucket.max_bytes + HEADROOM_BYTES) * replicas,
         max_payload=MAX_MESSAGE_BYTES,
         users=_users(users, "      "),
-        mappings="\n".join(f"      {quote(subject)}: {quote(from_leaf(subject))}" for subject in mapped),
+        mappings="\n".join(
+            f"      {quote(subject)}: {quote(forwarded_subject(subject))}" for subject in mapped
+        ),
         export=_export(get_message(bucket.stream), readers),
         imports="\n".join(map(_import, imported)),
     )
 
 
-def has_more_accounts(users: str, before: str) -> bool:
+def has_new_accounts(users: str, before: str) -> bool:
     """Return True if `users` defines an account that `before` lacks.
 
     This requires a restart: nats-server 2.15.1 drops the messages of an account added by a reload until the next
@@ -203,21 +214,25 @@ def has_more_accounts(users: str, before: str) -> bool:
     return not set(ACCOUNT.findall(users)) <= set(ACCOUNT.findall(before))
 
 
-def _all_of(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
+def _unique_subjects(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
     """Flatten the subject lists and remove duplicates, preserving order."""
     return tuple(dict.fromkeys(chain.from_iterable(subjects)))
 
 
-def users_of_leaf(users: Mapping[str, User]) -> str:
+def render_leaf_users(users: Mapping[str, User]) -> str:
     """Render `users.conf` for a leaf node, given the nodes that connect through it."""
     # The site's account imports only buckets under this wildcard, so a new author needs no change at the site.
     downloads = (get_message("*"),)
-    return LEAF.format(users=_users({name: _asking(user, downloads) for name, user in users.items()}, "    "))
+    return LEAF.format(
+        users=_users(
+            {name: _with_forwarded_subjects(user, downloads) for name, user in users.items()}, "    "
+        )
+    )
 
 
-def _asking(user: User, downloads: tuple[str, ...]) -> User:
+def _with_forwarded_subjects(user: User, downloads: tuple[str, ...]) -> User:
     """Return a copy of the user that may also read buckets, with JetStream permissions under the forwarded prefix."""
-    publish = tuple(map(from_leaf, (*user.permissions.publish, *downloads)))
+    publish = tuple(map(forwarded_subject, (*user.permissions.publish, *downloads)))
     return replace(user, permissions=replace(user.permissions, publish=publish))
 
 
@@ -229,7 +244,7 @@ def _export(subject: str, account_names: Iterable[str]) -> str:
 
 def _import(subject: str, account: str = "HOURGLASS") -> str:
     service = f"{{ account: {account}, subject: {quote(subject)} }}"
-    return f"      {{ service: {service}, to: {quote(from_leaf(subject))} }}"
+    return f"      {{ service: {service}, to: {quote(forwarded_subject(subject))} }}"
 
 
 def _users(users: Mapping[str, User], indent: str) -> str:

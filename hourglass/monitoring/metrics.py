@@ -1,7 +1,7 @@
-"""Metrics for Prometheus, in its text format: the common ones of every node, and the types to define others.
+"""Prometheus metrics: the metrics that all nodes share, types for defining more, and the text exposition format.
 
-A node counts in plain values, which become metrics on request. Nothing is global: a whole network may run in one
-process.
+A node keeps its counts in plain Python values and converts them to metrics on each scrape. There is no global registry,
+so a whole network can run in one process.
 """
 
 import platform
@@ -19,18 +19,18 @@ from pydantic import BaseModel
 
 from hourglass import __version__
 from hourglass.errors import HourglassError
-from hourglass.monitoring.event_loop import EventLoopLag, LoopShare
+from hourglass.monitoring.event_loop import EventLoopLag, LoopThrottle
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
 
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1_800)
-"""The limits of histograms' buckets, from the time of a signature to that of the longest phases."""
+"""Histogram bucket bounds in seconds, ranging from the time to sign a result to the duration of the longest phases."""
 PROCESS = ProcessCollector(registry=None)
 """Metrics of the current process."""
 
 
 class MetricType(Enum):
-    """Prometheus' types."""
+    """The Prometheus metric types."""
 
     COUNTER = "counter"
     GAUGE = "gauge"
@@ -39,7 +39,7 @@ class MetricType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """A metric without a value. Its name begins with its node's."""
+    """The definition of a metric. Its name is prefixed with the node type, such as `hourglass_agent`."""
 
     name: str
     """The exported name, with its unit, and `_total` for a counter."""
@@ -47,65 +47,68 @@ class Metric:
     meaning: str
     labels: tuple[str, ...] = ()
 
-    def counted(self, values: Mapping[tuple[str, ...], float]) -> Family:
-        """The metric with a value for each combination of labels."""
-        made = CounterMetricFamily if self.kind is MetricType.COUNTER else GaugeMetricFamily
-        family = made(self.name, self.meaning, labels=self.labels)
+    def with_samples(self, values: Mapping[tuple[str, ...], float]) -> Family:
+        """Build a metric family from a mapping of label values to samples."""
+        family_type = CounterMetricFamily if self.kind is MetricType.COUNTER else GaugeMetricFamily
+        family = family_type(self.name, self.meaning, labels=self.labels)
         for labels, value in values.items():
             family.add_metric(labels, value)
         return family
 
-    def one(self, value: float | None) -> Family:
-        """The metric without labels; None: no value now."""
-        return self.counted({} if value is None else {(): value})
+    def with_value(self, value: float | None) -> Family:
+        """Build a metric family with a single unlabelled sample, or with no sample if `value` is None."""
+        return self.with_samples({} if value is None else {(): value})
 
     def histogram(self) -> "Histogram":
-        """A histogram of seconds."""
+        """Create an empty histogram of durations, in seconds, for this metric."""
         return Histogram(self)
 
 
 @dataclass(slots=True)
 class Durations:
-    """How many were at most as long as each limit of `BUCKETS_S`, and longer than the one before."""
+    """The non-cumulative bucket counts (see `BUCKETS_S`) and the sum of one histogram series."""
 
     counts: list[int] = field(default_factory=lambda: [0] * (len(BUCKETS_S) + 1))
     total_s: float = 0.0
 
     def observe(self, seconds: float) -> None:
-        """Count one."""
+        """Record one duration."""
         self.counts[bisect_left(BUCKETS_S, seconds)] += 1
         self.total_s += seconds
 
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """Durations by label. For one thread: the client's own, which takes two locks for each, costs ten times as much."""
+    """A histogram of durations with labels.
+
+    It is not thread-safe. The histogram of `prometheus_client` takes two locks per observation and is ten times slower.
+    """
 
     metric: Metric
-    _found: dict[tuple[str, ...], Durations] = field(default_factory=dict)
+    _series: dict[tuple[str, ...], Durations] = field(default_factory=dict)
 
     def labels(self, *values: str) -> Durations:
-        """The durations with these labels, which are shown from now on."""
-        return self._found.setdefault(values, Durations())
+        """Return the series with these label values, creating and exporting it on first use."""
+        return self._series.setdefault(values, Durations())
 
     def collect(self) -> Iterator[Family]:
-        """The metric as of now."""
+        """Yield the histogram's current values as a metric family."""
         family = HistogramMetricFamily(self.metric.name, self.metric.meaning, labels=self.metric.labels)
         limits = [*(str(float(limit)) for limit in BUCKETS_S), "+Inf"]
-        for labels, found in self._found.items():
+        for labels, found in self._series.items():
             buckets = list(zip(limits, map(float, accumulate(found.counts)), strict=True))
             family.add_metric(labels, buckets, found.total_s)
         yield family
 
 
-def reasons_counted(metric: Metric, counts: Mapping[Reason, int]) -> Family:
-    """Counts for all reasons, also 0, so that the first occurrence of one is a visible increase."""
-    return metric.counted({(reason.code,): counts.get(reason, 0) for reason in Reason})
+def count_by_reason(metric: Metric, counts: Mapping[Reason, int]) -> Family:
+    """Build a metric family with a sample for every reason code. Zeros let a first occurrence show as an increase."""
+    return metric.with_samples({(reason.code,): counts.get(reason, 0) for reason in Reason})
 
 
 @dataclass(frozen=True, slots=True)
 class CommonMetrics:
-    """The metrics that every node has, with its name."""
+    """Definitions of the metrics that both agents and aggregators export."""
 
     build: Metric
     setting: Metric
@@ -118,89 +121,99 @@ class CommonMetrics:
 
     @classmethod
     def for_node(cls, node: str) -> "CommonMetrics":
-        """`node`: agent or aggregator."""
+        """Define the common metrics for a node type. `node` is "agent" or "aggregator"."""
         name, gauge = f"hourglass_{node}", MetricType.GAUGE
         return cls(
             Metric(
-                f"{name}_build_info", gauge, "Always 1; the labels name the release.", ("version", "python")
+                f"{name}_build_info",
+                gauge,
+                "Always 1. The labels give the Hourglass and Python versions.",
+                ("version", "python"),
             ),
-            Metric(f"{name}_setting", gauge, "Each numeric setting; true and false are 1 and 0.", ("name",)),
-            Metric(f"{name}_check_passes", gauge, "1 if a check of /readyz passes, else 0.", ("check",)),
-            Metric(f"{name}_chain_head_block", gauge, "The endpoint's newest block."),
+            Metric(
+                f"{name}_setting",
+                gauge,
+                "Value of each numeric or boolean setting. True is 1 and false is 0.",
+                ("name",),
+            ),
+            Metric(
+                f"{name}_check_passes", gauge, "1 if the named /readyz check passes, otherwise 0.", ("check",)
+            ),
+            Metric(f"{name}_chain_head_block", gauge, "Number of the RPC endpoint's head block."),
             Metric(
                 f"{name}_chain_head_timestamp_seconds",
                 gauge,
-                "That block's time, in seconds since 1970.",
+                "Unix timestamp of the RPC endpoint's head block.",
             ),
             Metric(
                 f"{name}_bus_certificate_expiry_timestamp_seconds",
                 gauge,
-                "When the first certificate of the bus's servers expires, in seconds since 1970; read once an hour.",
+                "Unix timestamp at which the first TLS certificate of the bus servers expires. Read once an hour.",
             ),
             Metric(
                 f"{name}_clock_ahead_seconds",
                 gauge,
-                "How far the node's clock is ahead of the bus server's; negative: behind.",
+                "How far the node's clock is ahead of the bus server's clock. Negative if it is behind.",
             ),
             Metric(
                 f"{name}_event_loop_lag_max_seconds",
                 gauge,
-                "The longest time in the last one to two minutes for which the node did nothing else, since one task "
-                "or the machine held it up.",
+                "Longest event loop stall in the last one to two minutes, caused by a blocking task or an "
+                "overloaded machine.",
             ),
         )
 
     @property
     def all(self) -> tuple[Metric, ...]:
-        """All of these metrics."""
-        return tuple(getattr(self, one.name) for one in fields(self))
+        """All common metric definitions."""
+        return tuple(getattr(self, metric_field.name) for metric_field in fields(self))
 
 
 @dataclass(frozen=True, slots=True)
 class Exposition:
-    """One node's metrics in Prometheus' format."""
+    """Collects one node's metrics and renders them in the Prometheus text format."""
 
     common: CommonMetrics
     settings: BaseModel
-    surroundings: NodeDependencies
+    dependencies: NodeDependencies
     readiness: Readiness
-    own: Callable[[], Iterable[Family | None]]
-    """The node's own metrics. None stands between two steps of one that takes long."""
+    node_metrics: Callable[[], Iterable[Family | None]]
+    """Yields the node-specific metrics. A slow metric yields None between steps, to let other tasks run."""
     lag: EventLoopLag = field(default_factory=EventLoopLag)
 
     async def text(self) -> bytes:
-        """The present metrics as text."""
-        return text_of(await self.families(await self.readiness.failures()))
+        """Run the readiness checks and render the current metrics in the Prometheus text format."""
+        return render_metrics(await self.families(await self.readiness.failures()))
 
     async def families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
-        """The present metrics, with these results of the readiness checks, which also read the chain's values."""
+        """Collect the current metrics. `failures` comes from the readiness checks, which also refresh chain data."""
         if failures.get("bus") is None:
-            await self.surroundings.look_at_certificate()
+            await self.dependencies.refresh_certificate_expiry()
         checks: dict[tuple[str, ...], float] = {
             (name,): float(failure is None) for name, failure in failures.items()
         }
-        found = await LoopShare().each(chain(self._common(checks), self.own()))
-        return [one for one in found if one is not None]
+        found = await LoopThrottle().collect(chain(self._common(checks), self.node_metrics()))
+        return [family for family in found if family is not None]
 
     def _common(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
-        common, head = self.common, self.surroundings.head
-        yield common.build.counted({(__version__, platform.python_version()): 1})
-        yield common.setting.counted({(name,): value for name, value in numbers_in(self.settings)})
-        yield common.check.counted(checks)
-        yield common.head.one(None if head is None else head.number)
-        yield common.head_time.one(None if head is None else head.timestamp)
-        yield common.certificate.one(self.surroundings.certified_until)
-        yield common.clock.one(self.surroundings.bus.clock_ahead_s)
-        yield common.lag.one(self.lag.longest_s)
+        common, head = self.common, self.dependencies.head
+        yield common.build.with_samples({(__version__, platform.python_version()): 1})
+        yield common.setting.with_samples({(name,): value for name, value in numeric_settings(self.settings)})
+        yield common.check.with_samples(checks)
+        yield common.head.with_value(None if head is None else head.number)
+        yield common.head_time.with_value(None if head is None else head.timestamp)
+        yield common.certificate.with_value(self.dependencies.certified_until)
+        yield common.clock.with_value(self.dependencies.bus.clock_ahead_s)
+        yield common.lag.with_value(self.lag.longest_s)
         yield from PROCESS.collect()
 
 
-def numbers_in(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, float]]:
-    """Every numeric or boolean setting, by its name in the settings' file."""
+def numeric_settings(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, float]]:
+    """Yield the dotted name and the value of every numeric or boolean setting."""
     for name in type(settings).model_fields:
         match getattr(settings, name):
             case BaseModel() as section:
-                yield from numbers_in(section, f"{prefix}{name}.")
+                yield from numeric_settings(section, f"{prefix}{name}.")
             case int() | float() as value:
                 yield prefix + name, float(value)
             case _:
@@ -208,28 +221,34 @@ def numbers_in(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, flo
 
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-"""Every reader supports this version. The official client's 1.0.0 differs only in names that no metric here has, and
-Metricbeat refuses it."""
+"""Version 0.0.4 of the text format, which all scrapers support.
+
+The official client's default, 1.0.0, differs only for names that no metric here uses, and Metricbeat rejects it.
+"""
 
 
-def text_of(families: Iterable[Family]) -> bytes:
-    """All metrics with their values, as text."""
-    return "".join(line for family in families for line in _lines(family)).encode()
+def render_metrics(families: Iterable[Family]) -> bytes:
+    """Render metric families in the Prometheus text format."""
+    return "".join(line for family in families for line in _format_family(family)).encode()
 
 
-def _lines(family: Family) -> Iterator[str]:
+def _format_family(family: Family) -> Iterator[str]:
     name = f"{family.name}_total" if family.type == "counter" else family.name
     meaning = family.documentation.replace("\\", r"\\").replace("\n", r"\n")
     yield f"# HELP {name} {meaning}\n# TYPE {name} {family.type}\n"
     for sample in family.samples:
-        yield f"{sample.name}{_labels(sample)} {float(sample.value)!r}\n"
+        yield f"{sample.name}{_format_labels(sample)} {float(sample.value)!r}\n"
 
 
-def _labels(sample: Sample) -> str:
+def _format_labels(sample: Sample) -> str:
     if not sample.labels:
         return ""
-    return "{" + ",".join([f'{name}="{_quoted(value)}"' for name, value in sample.labels.items()]) + "}"
+    return (
+        "{"
+        + ",".join([f'{name}="{_escape_label_value(value)}"' for name, value in sample.labels.items()])
+        + "}"
+    )
 
 
-def _quoted(value: str) -> str:
+def _escape_label_value(value: str) -> str:
     return value.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")

@@ -1,9 +1,10 @@
-"""The read-only HTTP endpoint of a node.
+"""A node's read-only HTTP status API.
 
-GET /livez      200 as long as the node's main tasks run, else 503: it should be started again
-GET /readyz     200 if it is at work and reaches what it needs, else 503, with the checks that fail
-GET /status     what the node knows of itself
-GET /metrics    its numbers, for Prometheus
+- `GET /livez` returns 200 while the node's main tasks are running, and 503 if the node should be restarted.
+- `GET /readyz` returns 200 if the node is working and can reach its dependencies, and 503 with the failing checks if
+  not.
+- `GET /status` returns the node's status as JSON.
+- `GET /metrics` returns the node's metrics in the Prometheus format.
 """
 
 import asyncio
@@ -22,79 +23,82 @@ from aiohttp.http_exceptions import HttpProcessingError
 
 from hourglass.errors import ConfigError
 from hourglass.monitoring.config import ApiConfig
-from hourglass.monitoring.event_loop import LoopShare
+from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import CONTENT_TYPE, Exposition
-from hourglass.monitoring.readiness import Cached, report
+from hourglass.monitoring.readiness import Cached, readiness_report
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import redact_json
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
-"""Half of the files that a process may open by default. The node's work needs the rest."""
-MAX_SENT_BYTES = 16 * 1024
-"""Visitors only send a token in a form. All connections together could make the node hold this much each."""
+"""Half of the default limit on open files per process. The node needs the other half for its own work."""
+MAX_REQUEST_BYTES = 16 * 1024
+"""Maximum request body size. Requests are small, and every open connection can make the node buffer this much."""
 
-SHUTDOWN_S = 1.0
-"""How long a stopping node waits for open requests. A slow client could otherwise hold it for a minute."""
+SHUTDOWN_TIMEOUT_S = 1.0
+"""How long a stopping node waits for open requests. Otherwise a slow client could delay shutdown by a minute."""
 
 
-def _is_ours(record: logging.LogRecord) -> bool:
-    """Clients' errors are not the node's, and may contain their secrets."""
+def _is_server_error(record: logging.LogRecord) -> bool:
+    """Filter out log records about malformed requests, which are client errors and may contain clients' secrets."""
     return record.exc_info is None or not isinstance(record.exc_info[1], HttpProcessingError)
 
 
 log = logging.getLogger(__name__)
-log.addFilter(_is_ours)
+log.addFilter(_is_server_error)
 
 
-def refuse_websites(handler: RequestHandler) -> RequestHandler:
-    """Wraps a handler whose answers need no token."""
+def reject_dns_rebinding(handler: RequestHandler) -> RequestHandler:
+    """Protect an unauthenticated handler against DNS rebinding by rejecting local requests for a public host name."""
 
     @wraps(handler)
     async def answer(request: web.Request) -> web.StreamResponse:
-        if is_website(request.headers.get("Host", ""), request.remote, socket.gethostname()):
-            error = "On this machine ask for http://localhost or an address, and have a proxy do so, too."
+        if is_dns_rebinding(request.headers.get("Host", ""), request.remote, socket.gethostname()):
+            error = (
+                "Local requests must use localhost or an IP address in the Host header. Configure any local "
+                "proxy to do the same."
+            )
             return web.json_response({"error": error}, status=403)
         return await handler(request)
 
     return answer
 
 
-class Watched(Protocol):
-    """What the endpoint reads of a node."""
+class MonitoredNode(Protocol):
+    """The interface through which the status API reads a node's state."""
 
     @property
     def main_tasks(self) -> Iterable[asyncio.Task[None]]:
-        """The tasks that run as long as the node works."""
+        """The tasks that must keep running for the node to be considered alive."""
         ...
 
     async def status(self) -> Mapping[str, Any]:
-        """The node's status as plain data."""
+        """Return the node's status as JSON-serializable data."""
         ...
 
 
 @asynccontextmanager
-async def serving(
-    node: Watched,
+async def serve_status_api(
+    node: MonitoredNode,
     exposition: Exposition,
     config: ApiConfig | None,
     routes: Iterable[web.RouteDef] = (),
-    guarded: Callable[[RequestHandler], RequestHandler] = refuse_websites,
+    guarded: Callable[[RequestHandler], RequestHandler] = reject_dns_rebinding,
 ) -> AsyncIterator[int | None]:
-    """Serve while the context lasts. Gives the port, which the system chooses if 0 is configured.
+    """Serve the status API for the duration of the context, and yield the port on which it listens.
 
-    `guarded`: wraps a handler so that only authorised visitors see the node's status. Everything else is open to
+    `guarded` wraps the `/status` handler to restrict access. The health and metrics routes are always open, for process
     supervisors and Prometheus.
 
-    Without a configuration nothing is served, and there is no port. Raises ConfigError(INVALID_CONFIG) if it can't
-    listen there.
+    If `config` is None, nothing is served and None is yielded. Raises `ConfigError(INVALID_CONFIG)` if the address
+    cannot be bound.
     """
     if config is None:
         yield None
         return
-    application = web.Application(client_max_size=MAX_SENT_BYTES, middlewares=[_redacting])
+    application = web.Application(client_max_size=MAX_REQUEST_BYTES, middlewares=[_redact_secrets])
     application.add_routes([*_routes(node, exposition, guarded), *routes])
-    runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_S)
+    runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     await runner.setup()
     try:
         loop = asyncio.get_running_loop()
@@ -104,7 +108,7 @@ async def serving(
             detail = f"`api`: can't listen on {config.host}:{config.port}: {error.strerror}."
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
         try:
-            with exposition.lag.measured():
+            with exposition.lag.measuring():
                 yield listening.sockets[0].getsockname()[1]
         finally:
             listening.close()
@@ -113,8 +117,8 @@ async def serving(
 
 
 @web.middleware
-async def _redacting(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
-    """Remove known secrets from every JSON response. `json_answer` redacts its long bodies while it writes them."""
+async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
+    """Remove known secrets from every JSON response. Streamed bodies are redacted while they are written."""
     response = await handler(request)
     if (
         isinstance(response, web.Response)
@@ -126,9 +130,9 @@ async def _redacting(request: web.Request, handler: RequestHandler) -> web.Strea
 
 
 def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
-    """Accept a connection. If there are too many, the oldest are closed: probes are short, and only a crowd stays."""
+    """Accept a connection, closing the oldest ones if there are too many. Health probes thus always get through."""
     server = runner.server
-    if server is None:  # it is stopping, and accepts nobody
+    if server is None:  # the server is shutting down
         return asyncio.Protocol()
     connections = server.connections
     for oldest in connections[: max(0, len(connections) - MAX_CONNECTIONS + 1)]:
@@ -138,23 +142,23 @@ def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
 
 
 def _routes(
-    node: Watched, exposition: Exposition, guarded: Callable[[RequestHandler], RequestHandler]
+    node: MonitoredNode, exposition: Exposition, guarded: Callable[[RequestHandler], RequestHandler]
 ) -> list[web.RouteDef]:
-    numbers = Cached(exposition.text)
+    cached_metrics = Cached(exposition.text)
 
     async def alive(_: web.Request) -> web.Response:
         ended = [task.get_name() for task in node.main_tasks if task.done()]
         return web.json_response({"alive": not ended, "ended": ended}, status=503 if ended else 200)
 
     async def ready(_: web.Request) -> web.Response:
-        told = report(await exposition.readiness.failures())
-        return web.json_response(told, status=200 if told["ready"] else 503)
+        body = readiness_report(await exposition.readiness.failures())
+        return web.json_response(body, status=200 if body["ready"] else 503)
 
     async def status(_: web.Request) -> web.Response:
-        return await json_answer(await node.status())
+        return await large_json_response(await node.status())
 
     async def metrics(_: web.Request) -> web.Response:
-        return web.Response(body=await numbers.get(), headers={"Content-Type": CONTENT_TYPE})
+        return web.Response(body=await cached_metrics.get(), headers={"Content-Type": CONTENT_TYPE})
 
     return [
         web.get("/livez", alive),
@@ -164,74 +168,75 @@ def _routes(
     ]
 
 
-async def json_answer(data: Any) -> web.Response:
-    """The data as JSON of any length, which is written and sent while the node works on.
+async def large_json_response(data: Any) -> web.Response:
+    """Build a JSON response of any size without blocking the event loop.
 
-    Asynchronous iterators in it become lists, and need no memory for what is written.
+    Async iterators in `data` are written as arrays, one item at a time, so their items are not all held in memory.
     """
-    # aiohttp sends this type in parts.
+    # aiohttp sends a BytesIO body in chunks.
     body = BytesIO()
-    await _write(data, body, LoopShare())
+    await _write_json(data, body, LoopThrottle())
     body.seek(0)
     return web.Response(body=body, content_type="application/json", charset="utf-8")
 
 
-async def _write(data: Any, body: BytesIO, share: LoopShare) -> None:
-    """Write what holds lists of objects part by part."""
-    if isinstance(data, dict) and _is_deep(data):
+async def _write_json(data: Any, body: BytesIO, throttle: LoopThrottle) -> None:
+    """Write `data` as JSON, serializing nested objects and lists piece by piece and yielding between pieces."""
+    if isinstance(data, dict) and _has_nested_objects(data):
         for number, (name, value) in enumerate(data.items()):
             body.write(f"{', ' if number else '{'}{json.dumps(name)}: ".encode())
-            await _write(value, body, share)
+            await _write_json(value, body, throttle)
         body.write(b"}")
-    elif isinstance(data, AsyncIterator) or (isinstance(data, list) and any(map(_is_deep, data))):
-        begin = b"["
-        async for one in data if isinstance(data, AsyncIterator) else _each(data):
-            body.write(begin)
-            await _write(one, body, share)
-            begin = b", "
-        body.write(b"]" if begin == b", " else b"[]")
+    elif isinstance(data, AsyncIterator) or (isinstance(data, list) and any(map(_has_nested_objects, data))):
+        separator = b"["
+        async for item in data if isinstance(data, AsyncIterator) else _to_async_iterator(data):
+            body.write(separator)
+            await _write_json(item, body, throttle)
+            separator = b", "
+        body.write(b"]" if separator == b", " else b"[]")
     else:
         body.write(redact_json(json.dumps(data)).encode())
-        await share.pause()
+        await throttle.pause()
 
 
-def _is_deep(data: Any) -> bool:
+def _has_nested_objects(data: Any) -> bool:
     return isinstance(data, dict) and any(
-        isinstance(one, dict | AsyncIterator) or (isinstance(one, list) and one and isinstance(one[0], dict))
-        for one in data.values()
+        isinstance(item, dict | AsyncIterator)
+        or (isinstance(item, list) and item and isinstance(item[0], dict))
+        for item in data.values()
     )
 
 
-async def _each(items: Iterable[Any]) -> AsyncIterator[Any]:
-    for one in items:
-        yield one
+async def _to_async_iterator(items: Iterable[Any]) -> AsyncIterator[Any]:
+    for item in items:
+        yield item
 
 
-def is_website(host: str, peer: str | None, own: str) -> bool:
-    """Does a request from this machine ask for a name on the internet?
+def is_dns_rebinding(host: str, peer: str | None, own: str) -> bool:
+    """Return True if a request from this machine names a public host in its Host header, which suggests DNS rebinding.
 
-    A foreign website can have its own name pointed at 127.0.0.1 (DNS rebinding). A browser on this machine then reads
-    the node's answers for it. The Host header still has the website's name.
+    In a DNS rebinding attack, a website points its own name at 127.0.0.1, so that a local browser reads the node's
+    responses on its behalf. The Host header then still contains the website's name.
 
-    `host`: the header. `peer`: the address that the request comes from. `own`: this machine's name.
+    `host` is the Host header, `peer` is the client's address, and `own` is this machine's host name.
     """
-    name = name_in(host).rstrip(".").lower()
+    name = host_name(host).rstrip(".").lower()
     is_public = "." in name and not name.endswith(".localhost") and name != own.lower()
-    return is_public and not _is_address(name) and is_loopback(peer or "")
+    return is_public and not _is_ip_address(name) and is_loopback(peer or "")
 
 
-def name_in(host: str) -> str:
-    """A Host header without its port."""
+def host_name(host: str) -> str:
+    """Return the host name in a Host header, without the port."""
     name, _, port = host.rpartition(":")
     return (name if port.isdecimal() else host).strip("[]")
 
 
 def is_loopback(address: str) -> bool:
-    """Is this a loopback address? False for what is no address."""
-    return _is_address(address) and ip_address(address).is_loopback
+    """Return True if `address` is a loopback IP address, and False for any other string."""
+    return _is_ip_address(address) and ip_address(address).is_loopback
 
 
-def _is_address(text: str) -> bool:
+def _is_ip_address(text: str) -> bool:
     try:
         ip_address(text)
     except ValueError:

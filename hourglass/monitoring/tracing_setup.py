@@ -5,27 +5,28 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from hourglass.monitoring.config import TracingConfig
-from hourglass.monitoring.tracing import NOBODY, Tracer
+from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 
 
 @asynccontextmanager
 async def tracing(config: TracingConfig | None, kind: str, name: str) -> AsyncIterator[Tracer]:
-    """A tracer while the context lasts; without settings it drops everything.
+    """Run a tracer for the duration of the context. Yields a no-op tracer if `config` is None.
 
-    `kind`: agent or aggregator; `name`: which one. Raises ConfigError(KEY_UNUSABLE) for headers that can't be read.
+    `kind` is "agent" or "aggregator", and `name` identifies the instance. Raises `ConfigError(KEY_UNUSABLE)` if the
+    headers file cannot be read.
     """
     if config is None:
-        yield NOBODY
+        yield NOOP_TRACER
         return
-    from hourglass.monitoring.otlp import FAREWELL_S, OtlpTracer
+    from hourglass.monitoring.otlp import SHUTDOWN_TIMEOUT_S, OtlpTracer
 
     tracer = OtlpTracer(config, kind, name)
-    # Not in a task group, which would wrap the error that ends the node.
-    work = asyncio.create_task(tracer.work(), name="traces")
+    # Avoid a task group, which would wrap the exception that stops the node in an exception group.
+    work = asyncio.create_task(tracer.run(), name="traces")
     try:
         yield tracer
     finally:
         tracer.close()
-        await asyncio.wait([work], timeout=FAREWELL_S)
+        await asyncio.wait([work], timeout=SHUTDOWN_TIMEOUT_S)
         work.cancel()
         await asyncio.wait([work])

@@ -10,7 +10,7 @@ from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.text import quoted
-from hourglass.secrets.files import decoded
+from hourglass.secrets.files import decode_text
 
 REQUIREMENTS = "requirements.txt"
 OWN_PACKAGE = "hourglass-workflow"
@@ -36,7 +36,7 @@ def parse_requirements(data: bytes) -> tuple[Dependency, ...]:
         ReleaseError: REQUIREMENTS_NOT_LOCKED, with the number of the first line that is not a hashed pin.
     """
     try:
-        text = decoded(data)
+        text = decode_text(data)
     except ValueError as error:
         raise ReleaseError(Reason.REQUIREMENTS_NOT_LOCKED, f"{REQUIREMENTS}: {error}.") from None
     found: dict[tuple[str, str], Dependency] = {}

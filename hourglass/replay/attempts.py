@@ -1,13 +1,13 @@
-"""A recording's phase attempts: the chain's events, the messages about each, and what a quorum decided in it."""
+"""Splits a recording into phase attempts, each with its chain events, bus messages and certified results."""
 
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
 from hourglass.certificate.ticks import CertifiedTick
-from hourglass.records.attempt_events import AttemptEvents, attempts_in
+from hourglass.records.attempt_events import AttemptEvents, reconstruct_attempts
 from hourglass.records.participation_record import slot_of
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording
 from hourglass.workflow.definition import WorkflowDefinition
@@ -22,64 +22,69 @@ from hourglass.workflow.events import (
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime, Tick
 from hourglass.workflow.series import TickValue, decode_series
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import SeriesProposal, TickCertificate
 
-ENDS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
+TERMINAL_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
 
 
 @dataclass(frozen=True, slots=True)
 class RecordedAttempt:
-    """One phase attempt."""
+    """The recorded events and messages of one phase attempt."""
 
     events: AttemptEvents[RecordedEvent]
-    terms: AttemptTerms
-    """`me` is the aggregator whose transaction completed it, else the first that the contract lists."""
+    terms: AttemptContext
+    """The attempt's parameters. `terms.me` is the submitter if it is allowlisted, else the first allowlisted
+    aggregator.
+    """
     messages: tuple[RecordedMessage, ...]
-    """Oldest first."""
+    """The attempt's bus messages, oldest first."""
 
     @property
     def status(self) -> PhaseStatus:
-        """What its latest event left: ACTIVE also if it ended with its execution."""
+        """The phase status after the attempt's last event. It stays ACTIVE if the execution ended first."""
         return self.events.execution.phase(self.terms.slot.phase_index).status
 
     @property
     def ended_at(self) -> ChainTime | None:
-        """None: it was still open when it was recorded."""
+        """The chain time at which the attempt ended, or None if it was still open when recorded."""
         return None if self.events.last is None else self.events.last.at
 
     @property
     def completed(self) -> PhaseCompleted | None:
-        """What the contract took, if it took a result."""
+        """The attempt's `PhaseCompleted` event, or None if the contract accepted no result."""
         return self.events.completed
 
     @property
     def certificate(self) -> bytes:
-        """ABI-encoded; empty if it is not in the recording."""
+        """The attempt's ABI-encoded certificate, or empty bytes if the recording does not have it."""
         return b"" if self.events.last is None else self.events.last.certificate
 
 
 def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
-    """In the order in which they started. Raises ValueError for events that cannot have happened so."""
+    """Return the recording's attempts in start order. Raises `ValueError` if the events are inconsistent."""
     _check_events(recording)
-    tables = {(one.operator_set, one.reference_timestamp): one for one in recording.tables}
+    tables = {
+        (operator_table.operator_set, operator_table.reference_timestamp): operator_table
+        for operator_table in recording.tables
+    }
     messages: dict[ObservationSlot, list[RecordedMessage]] = defaultdict(list)
-    for one in sorted(recording.messages, key=lambda one: one.at_ms):
-        messages[slot_of(one.message)].append(one)
+    for recorded in sorted(recording.messages, key=lambda recorded: recorded.at_ms):
+        messages[slot_of(recorded.message)].append(recorded)
     found = []
-    for events in attempts_in(recording.events):
+    for events in reconstruct_attempts(recording.events):
         started = events.started
         phase = recording.workflow.definition.phases[started.phase_index]
         table = tables.get((started.operator_set, started.reference_timestamp))
         if table is None:
             raise ValueError(
-                f"it lacks the operator table of {started.operator_set} at {started.reference_timestamp}"
+                f"the recording lacks the operator table of {started.operator_set} at {started.reference_timestamp}"
             )
         slot = phase_slot(recording.chain_id, recording.state_machine, started)
         inputs, completed = events.inputs(phase), events.completed
-        is_ahead = completed is not None and completed.round >= FIRST_ROUND_AHEAD
-        terms = AttemptTerms(
-            _aggregator(completed, recording.aggregators),
+        is_speculative = completed is not None and completed.round >= FIRST_SPECULATIVE_ROUND
+        terms = AttemptContext(
+            _choose_aggregator(completed, recording.aggregators),
             slot,
             started,
             events.first.at,
@@ -89,83 +94,92 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
             inputs.trigger_data,
             table,
             recording.aggregators,
-            certified=() if is_ahead else None,
-            round_ahead=completed.round if completed is not None and is_ahead else FIRST_ROUND_AHEAD,
+            certified=() if is_speculative else None,
+            speculative_round=completed.round
+            if completed is not None and is_speculative
+            else FIRST_SPECULATIVE_ROUND,
         )
         found.append(RecordedAttempt(events, terms, tuple(messages[slot])))
-    return tuple(sorted(found, key=lambda one: (one.terms.started_at, one.terms.slot.phase_index)))
+    return tuple(
+        sorted(found, key=lambda attempt: (attempt.terms.started_at, attempt.terms.slot.phase_index))
+    )
 
 
 def check_recording(recording: Recording) -> None:
-    """Raise ValueError unless it can be replayed, and all of it is about one execution."""
+    """Raise `ValueError` unless the recording can be replayed and covers exactly one execution."""
     if not recording.events or not isinstance(recording.events[0].event, WorkflowExecutionStarted):
-        raise ValueError("its first event does not start an execution")
+        raise ValueError("the recording's first event does not start an execution")
     attempts_of(recording)
-    if any(one.message.slot.execution_id != recording.execution_id for one in recording.messages):
-        raise ValueError("a message in it is about another execution")
+    if any(recorded.message.slot.execution_id != recording.execution_id for recorded in recording.messages):
+        raise ValueError("the recording contains a message about another execution")
 
 
-def _aggregator(completed: PhaseCompleted | None, listed: tuple[Address, ...]) -> Address:
-    if completed is not None and completed.submitter in listed:
+def _choose_aggregator(completed: PhaseCompleted | None, allowlist: tuple[Address, ...]) -> Address:
+    if completed is not None and completed.submitter in allowlist:
         return completed.submitter
-    return listed[0] if listed else ZERO_ADDRESS
+    return allowlist[0] if allowlist else ZERO_ADDRESS
 
 
 def _check_events(recording: Recording) -> None:
-    definition, events = recording.workflow.definition, [one.event for one in recording.events]
+    definition, events = recording.workflow.definition, [recorded.event for recorded in recording.events]
     for event in events:
         if event.execution_id != recording.execution_id:
-            raise ValueError("an event in it is about another execution")
+            raise ValueError("the recording contains an event of another execution")
         if getattr(event, "phase_index", 0) >= len(definition.phases):
             raise ValueError(f"the definition has no phase {getattr(event, 'phase_index', 0)}")
         if isinstance(event, PhaseFellBack) and not _is_fallback(event, definition):
-            raise ValueError(f"phase {event.phase_index} has another fallback")
-    if any(isinstance(event, ENDS) for event in events[:-1]):
-        raise ValueError("something happens after the execution's end")
+            raise ValueError(
+                f"the recorded fallback of phase {event.phase_index} differs from the definition"
+            )
+    if any(isinstance(event, TERMINAL_EVENTS) for event in events[:-1]):
+        raise ValueError("the recording contains events after the end of the execution")
 
 
 def _is_fallback(event: PhaseFellBack, definition: WorkflowDefinition) -> bool:
     return definition.phases[event.phase_index].fallback == event.fallback_phase
 
 
-# ── What a quorum decided ─────────────────────────────────────────────────────────────────────────────
+# ── Certified results ─────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
 class DecidedSlot:
-    """A slot in which a quorum signed this result: the whole phase's, or a tick's."""
+    """A slot and the result that a quorum signed in it, for a whole phase or for one tick."""
 
     slot: Slot
     result: bytes
 
 
 def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
-    """The certified ticks of its series, as far as recorded, then the phase itself; nothing without a result."""
+    """Return the attempt's recorded certified ticks, then the phase's own result. Empty if there is no result."""
     completed, terms = attempt.completed, attempt.terms
     if completed is None:
         return ()
-    whole = DecidedSlot(terms.slot.in_round(completed.round), completed.result)
+    phase_result = DecidedSlot(terms.slot.in_round(completed.round), completed.result)
     if not terms.plan.ticks:
-        return (whole,)
+        return (phase_result,)
     try:
         values = decode_series(completed.result).values
     except ValueError:
-        return (whole,)
+        return (phase_result,)
     certified: dict[Tick, CertifiedTick] = {}
-    for one in certified_ticks(attempt):
-        if one.tick in values and _value_of(one) == values[one.tick]:
-            certified.setdefault(one.tick, one)
+    for certified_tick in certified_ticks(attempt):
+        if (
+            certified_tick.tick in values
+            and _decode_tick_value(certified_tick) == values[certified_tick.tick]
+        ):
+            certified.setdefault(certified_tick.tick, certified_tick)
     ticks = (
-        DecidedSlot(terms.slot.at_tick(tick).in_round(one.round), one.value)
-        for tick, one in sorted(certified.items())
+        DecidedSlot(terms.slot.at_tick(tick).in_round(certified_tick.round), certified_tick.value)
+        for tick, certified_tick in sorted(certified.items())
     )
-    return (*ticks, whole)
+    return (*ticks, phase_result)
 
 
 def certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
     """Yield the tick certificates in the recording. They come from the bus, and have not been verified."""
-    for one in attempt.messages:
-        match one.message:
+    for recorded in attempt.messages:
+        match recorded.message:
             case TickCertificate(certified=tick):
                 yield tick
             case SeriesProposal(certified=ticks):
@@ -174,8 +188,8 @@ def certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
                 pass
 
 
-def _value_of(one: CertifiedTick) -> bytes | None:
+def _decode_tick_value(tick: CertifiedTick) -> bytes | None:
     try:
-        return TickValue.decode(one.value).value
+        return TickValue.decode(tick.value).value
     except ValueError:
         return None

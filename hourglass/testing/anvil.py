@@ -1,6 +1,6 @@
-"""Runs Foundry's anvil, a local chain on loopback. It writes no file unless asked to.
+"""Runs Foundry's anvil as a local chain on the loopback interface.
 
-Where there is none, npm installs it into the user's cache folder, once, pinned by hash.
+If anvil is not installed, npm installs a hash-pinned build into the user's cache folder on first use.
 """
 
 import asyncio
@@ -22,16 +22,16 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.errors import ConfigError
-from hourglass.project.trusted_files import require_own
+from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
-from hourglass.testing.development_chain import ANSWER_S, DevelopmentChain
-from hourglass.testing.process_group import end_process, group_of_this_process
+from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
+from hourglass.testing.process_group import child_process_group, stop_process
 
 DEFAULT_CHAIN_ID = 31_337
 START_TIMEOUT_S = 60.0
-LISTENING = "Listening on "
+LISTENING_PREFIX = "Listening on "
 KEY_HEX_LENGTH = 66
-LAST_LINES = 20
+ERROR_TAIL_LINES = 20
 
 
 @dataclass(slots=True)
@@ -50,11 +50,11 @@ class Anvil(DevelopmentChain):
         genesis_timestamp: int | None = None,
         ipc: Path | None = None,
     ) -> AsyncIterator["Anvil"]:
-        """Start anvil on this or any free port, and end it on leaving.
+        """Start anvil on the given port, or on any free port, and stop anvil when the context exits.
 
-        A block is mined at once for each transaction; with `block_time` (seconds) also without any. HTTP and WebSocket
-        share one port; `ipc` adds a socket at this path. Raises ConfigError with anvil's last output if it does not
-        start.
+        Each transaction is mined immediately. `block_time` additionally mines a block at that interval in seconds. HTTP
+        and WebSocket share one port, and `ipc` adds a Unix socket at the given path. Raises ConfigError with anvil's
+        last output if anvil does not start.
         """
         arguments = [await asyncio.to_thread(find_anvil), "--host", "127.0.0.1", "--chain-id", str(chain_id)]
         if block_time is not None:
@@ -63,45 +63,45 @@ class Anvil(DevelopmentChain):
             arguments += ["--timestamp", str(genesis_timestamp)]
         if ipc is not None:
             arguments += ["--ipc", str(ipc)]
-        process = await _Process.begin(tuple(arguments), "--port", str(port or 0))
+        process = await _Process.start(tuple(arguments), "--port", str(port or 0))
         async with AsyncExitStack() as stack:
-            stack.push_async_callback(process.end)
-            rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", ANSWER_S))
+            stack.push_async_callback(process.stop)
+            rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", RPC_TIMEOUT_S))
             anvil = cls(rpc.url, chain_id, process.accounts, rpc, process)
-            # Nobody reads what it prints of each request.
+            # Disable per-request logging, since the output is discarded.
             await anvil.request("anvil_setLoggingEnabled", False)
-            # Another process may use the port by then.
-            stack.push_async_callback(lambda: anvil._process.end())
+            # `up` may have replaced the process by the time the context exits.
+            stack.push_async_callback(lambda: anvil._process.stop())
             yield anvil
 
     @property
     def pid(self) -> int:
-        """Its process id."""
+        """The process ID of anvil."""
         return self._process.handle.pid
 
     async def down(self, state: Path) -> None:
-        """Mine a block, and end the process. The file keeps the chain's state for `up`."""
-        # A transaction mined while anvil writes would be in the state, but in no block.
+        """Mine a block, save the chain state to a file and stop anvil. `up` restarts anvil from that file."""
+        # A transaction mined during the dump would appear in the state but in no block.
         await self.request("evm_setIntervalMining", 0)
         await self.mine()
         dumped = bytes.fromhex((await self.request("anvil_dumpState"))[2:])
         await asyncio.to_thread(lambda: state.write_bytes(gzip.decompress(dumped)))
-        await self._process.end()
+        await self._process.stop()
 
     async def up(self, state: Path) -> None:
-        """Start again with the state in this file. Its blocks can't be replaced any more.
+        """Restart anvil from a saved state file. The restored blocks can no longer be reorged.
 
         Raises ConfigError if anvil does not start.
         """
         port = self._process.address.rpartition(":")[2]
-        self._process = await _Process.begin(
+        self._process = await _Process.start(
             self._process.arguments, "--port", port, "--load-state", str(state)
         )
 
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """One run of the process."""
+    """A running anvil subprocess."""
 
     arguments: tuple[str, ...]
     handle: asyncio.subprocess.Process
@@ -110,68 +110,71 @@ class _Process:
     drain: asyncio.Task[None]
 
     @classmethod
-    async def begin(cls, arguments: tuple[str, ...], *where: str) -> "_Process":
+    async def start(cls, arguments: tuple[str, ...], *extra_arguments: str) -> "_Process":
         handle = await asyncio.create_subprocess_exec(
             *arguments,
-            *where,
+            *extra_arguments,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
-            process_group=group_of_this_process(),
+            process_group=child_process_group(),
         )
         assert handle.stdout is not None
         try:
-            address, accounts = await _until_listening(handle.stdout)
+            address, accounts = await _wait_until_listening(handle.stdout)
         except BaseException:
-            await end_process(handle)
+            await stop_process(handle)
             raise
         return cls(arguments, handle, address, accounts, asyncio.create_task(_drain(handle.stdout)))
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         self.drain.cancel()
-        await end_process(self.handle)
+        await stop_process(self.handle)
 
 
-async def _until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Account, ...]]:
-    """The host, port and accounts that anvil prints at its start."""
+async def _wait_until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Account, ...]]:
+    """Parse anvil's startup output and return its listen address and development accounts."""
     lines: list[str] = []
     secrets: list[bytes] = []
     with suppress(TimeoutError):
         async with asyncio.timeout(START_TIMEOUT_S):
             while line := (await output.readline()).decode("utf-8", errors="replace"):
                 lines.append(line)
-                if line.startswith(LISTENING):
+                if line.startswith(LISTENING_PREFIX):
                     accounts = tuple(Account(address_of(secret), secret) for secret in secrets)
-                    return line.removeprefix(LISTENING).strip(), accounts
+                    return line.removeprefix(LISTENING_PREFIX).strip(), accounts
                 word = line.split()[-1] if line.split() else ""
                 if word.startswith("0x") and len(word) == KEY_HEX_LENGTH:
                     secrets.append(bytes.fromhex(word[2:]))
-    raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-LAST_LINES:])}")
+    raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
 
 
 async def _drain(output: asyncio.StreamReader) -> None:
-    """Drop anvil's log, since a full pipe would stop it."""
+    """Discard anvil's output, since a full pipe would block the process."""
     while await output.read(2**16):
         pass
 
 
 def find_anvil() -> str:
-    """Find anvil: HOURGLASS_ANVIL, npm's in a folder above this one or the package's, on PATH, or in the user's cache.
+    """Return the path of the anvil binary, installing it into the user's cache if necessary.
 
-    Otherwise installs it into the cache, which takes some seconds. Raises ConfigError with instructions, also for
-    another user's in a folder above.
+    The search order is HOURGLASS_ANVIL, a `node_modules` folder at or above the working directory or this package,
+    PATH, and the cache. Raises ConfigError if installation fails, or if the `node_modules` copy belongs to another
+    user.
     """
-    named = os.environ.get("HOURGLASS_ANVIL")
-    return named or next(_from_npm(), None) or shutil.which("anvil") or cached_anvil()
+    configured = os.environ.get("HOURGLASS_ANVIL")
+    return configured or next(_find_in_node_modules(), None) or shutil.which("anvil") or cached_anvil()
 
 
-def _from_npm() -> Iterator[str]:
+def _find_in_node_modules() -> Iterator[str]:
     package = Path(__file__)
     for start in (Path.cwd(), package.parent):
         for folder in (start, *start.parents):
             for found in sorted(folder.glob("node_modules/@foundry-rs/anvil-*/bin/anvil")):
                 installed = package if package.is_relative_to(folder) else None
-                require_own((folder / "node_modules", found), allow=folder / "node_modules", beside=installed)
+                require_trusted_owner(
+                    (folder / "node_modules", found), allow=folder / "node_modules", beside=installed
+                )
                 yield str(found)
 
 
@@ -186,38 +189,37 @@ INTEGRITY = {
     "@foundry-rs/anvil-linux-arm64": "sha512-"
     "ykHJmFOGdBR8+9smOKBm9ZZDCCCkLQctiHOAddLvmYx9mPeBDMfq6jP51hKYsO5MG8ClPLSlWe+JpiXPjoXgBQ==",
 }
-"""npm's hashes of this version, as in package-lock.json."""
-MACHINES = {"x86_64": "amd64", "aarch64": "arm64"}
-"""Go's names for Python's machine names."""
+"""The npm integrity hashes of the pinned anvil version, as in package-lock.json."""
+NPM_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+"""Maps `platform.machine()` values to the architecture names in anvil's npm packages."""
 NPM_CI = ("ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund")
-LAST_WORDS = 1_000
-"""How many characters of npm's errors are shown."""
-OTHERWISE = "or install anvil yourself, and put it on PATH or set HOURGLASS_ANVIL"
+ERROR_TAIL_CHARS = 1_000
+"""The number of trailing characters of npm's error output to show."""
+MANUAL_INSTALL_HINT = "or install anvil yourself, and put it on PATH or set HOURGLASS_ANVIL"
 
 
 def cached_anvil() -> str:
-    """The cached binary, installed if missing.
+    """Return the path of the cached anvil binary, installing it if missing.
 
-    Raises ConfigError with instructions.
+    Raises ConfigError with installation instructions on failure.
     """
     folder = _cache_folder()
     binary = folder / f"anvil-{VERSION}"
     if binary.exists():
         return str(binary)
-    package = _package()
+    package = _npm_package_name()
     npm = shutil.which("npm")
     if npm is None:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            "There is no anvil, the local chain, and no npm to install it with: install Node.js, which brings npm, "
-            f"{OTHERWISE}.",
+            f"Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, {MANUAL_INSTALL_HINT}.",
         )
     sys.stderr.write(
         f"Installing anvil {VERSION}, the local chain, with npm into {folder}. This is done once.\n"
     )
     sys.stderr.flush()
     folder.mkdir(parents=True, exist_ok=True)
-    # In the same folder, so that the binary is moved in one step: another process may install it at the same time.
+    # Install inside the cache folder so that the final move is atomic: another process may be installing concurrently.
     with TemporaryDirectory(prefix="installing-", dir=folder) as project:
         _install(npm, package, Path(project))
         os.replace(Path(project, "node_modules", package, "bin", "anvil"), binary)
@@ -225,7 +227,7 @@ def cached_anvil() -> str:
 
 
 def _install(npm: str, package: str, project: Path) -> None:
-    for name, content in _project(package).items():
+    for name, content in _npm_project_files(package).items():
         (project / name).write_text(json.dumps(content), "utf-8")
     done = subprocess.run(
         [npm, *NPM_CI], cwd=project, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
@@ -233,31 +235,31 @@ def _install(npm: str, package: str, project: Path) -> None:
     if done.returncode:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"npm can't install anvil: {done.stderr.strip()[-LAST_WORDS:]}\nFix that, {OTHERWISE}.",
+            f"npm can't install anvil: {done.stderr.strip()[-ERROR_TAIL_CHARS:]}\nFix that, {MANUAL_INSTALL_HINT}.",
         )
 
 
-def _project(package: str) -> dict[str, Any]:
-    """The files for `npm ci`. They have no registry address, so npm uses the user's."""
-    wanted = {"name": "hourglass-local-chain", "dependencies": {package: VERSION}}
+def _npm_project_files(package: str) -> dict[str, Any]:
+    """Return the project files for `npm ci`. The files name no registry, so npm uses the user's configured registry."""
+    manifest = {"name": "hourglass-local-chain", "dependencies": {package: VERSION}}
     pinned = {"version": VERSION, "integrity": INTEGRITY[package]}
-    lock = {"lockfileVersion": 3, "packages": {"": wanted, f"node_modules/{package}": pinned}}
-    return {"package.json": wanted, "package-lock.json": wanted | lock}
+    lock = {"lockfileVersion": 3, "packages": {"": manifest, f"node_modules/{package}": pinned}}
+    return {"package.json": manifest, "package-lock.json": manifest | lock}
 
 
-def _package() -> str:
+def _npm_package_name() -> str:
     """The npm package for this platform."""
     machine = platform.machine()
-    package = f"@foundry-rs/anvil-{sys.platform}-{MACHINES.get(machine, machine)}"
+    package = f"@foundry-rs/anvil-{sys.platform}-{NPM_ARCHITECTURES.get(machine, machine)}"
     if package not in INTEGRITY:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"npm has no anvil, the local chain, for {sys.platform} on {machine}: install it yourself and have it on "
-            "PATH, or name it in HOURGLASS_ANVIL.",
+            f"npm has no anvil (the local chain) for {sys.platform} on {machine}: install anvil yourself, and put "
+            "it on PATH or set HOURGLASS_ANVIL.",
         )
     return package
 
 
 def _cache_folder() -> Path:
-    usual = "Library/Caches" if sys.platform == "darwin" else ".cache"
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / usual) / "hourglass"
+    default_folder = "Library/Caches" if sys.platform == "darwin" else ".cache"
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / default_folder) / "hourglass"

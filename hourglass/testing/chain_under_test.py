@@ -1,6 +1,6 @@
-"""A chain for tests, in memory or on anvil, with five operators and all actions that tests need.
+"""Test fixture for a chain with five operators, backed by either the in-memory fake or anvil.
 
-The same test suites run on both, which shows that the in-memory chain behaves like the real one.
+The same test suites run against both backends, which shows that the fake behaves like the real contracts.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -57,7 +57,7 @@ WEIGHTS = (10, 20, 30, 40, 50)
 SET, OTHER_SET, NO_SET = 1, 2, 3
 """Two operator sets with a table, and one without."""
 FOREIGN_AVS = Address(b"\xfa" * 20)
-HOME, OTHER, FOREIGN = (
+MAIN_SET_ID, OTHER_SET_ID, FOREIGN_SET_ID = (
     OperatorSetId(LOCAL_AVS, SET),
     OperatorSetId(LOCAL_AVS, OTHER_SET),
     OperatorSetId(FOREIGN_AVS, SET),
@@ -76,19 +76,19 @@ class OperatorSetMember:
 
 
 MEMBERS: Mapping[OperatorSetId, tuple[OperatorSetMember, ...]] = {
-    HOME: tuple(
-        OperatorSetMember(who, key, (weight,))
-        for who, key, weight in zip(OPERATORS, KEYS, WEIGHTS, strict=True)
+    MAIN_SET_ID: tuple(
+        OperatorSetMember(operator, key, (weight,))
+        for operator, key, weight in zip(OPERATORS, KEYS, WEIGHTS, strict=True)
     ),
-    OTHER: (OperatorSetMember(OPERATORS[0], SecretKey(8_000), (1,)),),
-    FOREIGN: (
+    OTHER_SET_ID: (OperatorSetMember(OPERATORS[0], SecretKey(8_000), (1,)),),
+    FOREIGN_SET_ID: (
         OperatorSetMember(OPERATORS[1], SecretKey(9_001), (3, 7)),
         OperatorSetMember(OPERATORS[2], SecretKey(9_002), (1, 9)),
     ),
 }
-"""The members of each set, with their keys; the foreign set has two kinds of stake."""
+"""The members of each operator set, with their keys. The foreign AVS's set has two stake weight types."""
 FIRST, SECOND = PhaseIndex(0), PhaseIndex(1)
-STRANGER = Account(address_of(b"\x21" * 32), b"\x21" * 32)
+THIRD_PARTY = Account(address_of(b"\x21" * 32), b"\x21" * 32)
 ROUND_0 = Round(0)
 TIMEOUT_S = 600
 
@@ -101,31 +101,33 @@ class ChainUnderTest:
     admin: Account
     avs: Address
     advance: Callable[[int], Awaitable[None]]
-    hold_blocks: Callable[[], Awaitable[None]]
+    disable_automine: Callable[[], Awaitable[None]]
     mine: Callable[[], Awaitable[None]]
     reorg: Callable[[int], Awaitable[None]]
-    """Replace this many of the newest blocks by empty ones."""
+    """Replaces the given number of latest blocks with empty blocks."""
     republish: Callable[[OperatorSetId, Sequence[tuple[int, ...]], int], Awaitable[None]]
-    """Publish a new table of a set with these weights, valid for this many seconds; 0: for ever."""
+    """Publishes a new operator table with the given weights and staleness limit in seconds (0 means no limit)."""
     log: Callable[[Sequence[bytes], bytes], Awaitable[Address]]
-    """Have a new contract log these topics and data; its address."""
+    """Emits a log with the given topics and data from a test contract, and returns the contract's address."""
 
     async def send(self, call: Call, account: Account | None = None) -> Receipt:
-        """Simulate, send and wait. The admin is the default account."""
+        """Simulate and send a transaction, then wait for the receipt. The admin is the default sender."""
         return await TransactionSender(self.chain, account or self.admin, timeout_s=10).send(call)
 
-    async def registered(
+    async def register_workflow(
         self, definition: WorkflowDefinition, triggers: tuple[Address, ...] = ()
     ) -> WorkflowId:
         """Register a workflow with these trigger sources."""
         sender = TransactionSender(self.chain, self.admin, timeout_s=10)
         return (await register(sender, definition, triggers)).event.workflow_id
 
-    async def started(self, definition: WorkflowDefinition, payload: bytes = b"payload") -> ExecutionId:
+    async def register_and_execute(
+        self, definition: WorkflowDefinition, payload: bytes = b"payload"
+    ) -> ExecutionId:
         """Register a workflow, and start an execution."""
-        return await self.executed(await self.registered(definition), payload)
+        return await self.execute(await self.register_workflow(definition), payload)
 
-    async def executed(
+    async def execute(
         self, workflow: WorkflowId, payload: bytes = b"payload", account: Account | None = None
     ) -> ExecutionId:
         """Start an execution."""
@@ -142,19 +144,21 @@ class ChainUnderTest:
         signers: Sequence[int] | None = None,
         round: Round = ROUND_0,
     ) -> SubmitPhaseResult:
-        """The call that completes a phase with these operators' certificate, by index; None: all operators."""
+        """Build a `SubmitPhaseResult` call certified by the operators at the `signers` indices (default: all
+        operators).
+        """
         view = await self.view(execution, phase)
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
-        return certified(self.chain, execution, phase, result, view, table, signers, round)
+        return build_submission(self.chain, execution, phase, result, view, table, signers, round)
 
     async def view(self, execution: ExecutionId, phase: PhaseIndex) -> PhaseView:
-        """The phase's state, which must exist."""
+        """Return the on-chain state of a phase, which must exist."""
         found = await self.chain.phase(execution, phase)
         assert found is not None
         return found
 
 
-def certified(
+def build_submission(
     chain: Chain,
     execution: ExecutionId,
     phase: PhaseIndex,
@@ -164,27 +168,27 @@ def certified(
     signers: Sequence[int] | None = None,
     round: Round = ROUND_0,
 ) -> SubmitPhaseResult:
-    """The call that completes a phase with a certificate of these operators in its table, by index."""
+    """Build a `SubmitPhaseResult` call certified by the table's operators at the `signers` indices (default: all)."""
     assert isinstance(table, OperatorTable)
     slot = Slot(chain.chain_id, chain.state_machine, execution, phase, view.attempt, Tick(0), round)
     message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
     digest = certificate_digest(view.reference_timestamp, message)
-    keys = {one.operator: one.key for one in MEMBERS[view.operator_set]}
+    keys = {member.operator: member.key for member in MEMBERS[view.operator_set]}
     chosen = [table.operators[index].address for index in signers or range(len(table.operators))]
-    signatures = {who: sign(keys[who], digest, default_backend()) for who in chosen}
+    signatures = {operator: sign(keys[operator], digest, default_backend()) for operator in chosen}
     certificate = certify(table, message, signatures, default_backend())
     return SubmitPhaseResult(execution, phase, round, result, certificate)
 
 
-def rows(
+def operator_rows(
     operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]] | None = None
 ) -> tuple[Operator, ...]:
-    """The set's members as table rows with these weights."""
+    """Return an operator set's members as operator table rows, optionally with different weights."""
     members = MEMBERS[operator_set]
     keys = [member.key.public_key(default_backend()) for member in members]
     return tuple(
-        Operator(member.operator, key.g1, key.g2, tuple(map(StakeWeight, weighs)))
-        for member, key, weighs in zip(
+        Operator(member.operator, key.g1, key.g2, tuple(map(StakeWeight, member_weights)))
+        for member, key, member_weights in zip(
             members, keys, weights or [member.weights for member in members], strict=True
         )
     )
@@ -201,12 +205,12 @@ def registrations() -> list[OperatorRegistration]:
 
 @asynccontextmanager
 async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnderTest]:
-    """A chain in memory."""
+    """Yield a `ChainUnderTest` backed by the in-memory fake."""
     admin = Account(address_of(b"\x11" * 32), b"\x11" * 32)
-    home = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
-    ledger = kind(home, (STRANGER.address,))
+    settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
+    ledger = kind(settings, (THIRD_PARTY.address,))
     for operator_set in MEMBERS:
-        ledger.publish_table(operator_set, rows(operator_set))
+        ledger.publish_table(operator_set, operator_rows(operator_set))
 
     async def advance(seconds: int) -> None:
         ledger.advance(seconds)
@@ -220,8 +224,10 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
     async def reorg(depth: int) -> None:
         ledger.reorg(depth)
 
-    async def publish(which: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int) -> None:
-        ledger.publish_table(which, rows(which, weights), staleness_s)
+    async def publish(
+        operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int
+    ) -> None:
+        ledger.publish_table(operator_set, operator_rows(operator_set, weights), staleness_s)
 
     async def log(topics: Sequence[bytes], data: bytes) -> Address:
         emitter = Address(b"\xee" * 20)
@@ -229,21 +235,25 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
         return emitter
 
     chain = MemoryChain(ledger)
-    yield ChainUnderTest(chain, admin, home.avs, advance, hold_blocks, mine, reorg, publish, log)
+    yield ChainUnderTest(chain, admin, settings.avs, advance, hold_blocks, mine, reorg, publish, log)
 
 
 @asynccontextmanager
 async def chain_with_contracts(
     anvil: DevelopmentChain, deployed: Deployment
 ) -> AsyncIterator[ChainUnderTest]:
-    """A chain that already has the contracts and tables."""
+    """Yield a `ChainUnderTest` backed by an anvil on which the contracts and operator tables are already deployed."""
     config = ChainConfig(
         rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
     )
 
-    async def publish(which: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int) -> None:
-        weighed = {one.operator: row for one, row in zip(MEMBERS[which], weights, strict=True)}
-        await republish(anvil, deployed, which, weighed, staleness_s)
+    async def publish(
+        operator_set: OperatorSetId, weights: Sequence[tuple[int, ...]], staleness_s: int
+    ) -> None:
+        weights_by_operator = {
+            member.operator: row for member, row in zip(MEMBERS[operator_set], weights, strict=True)
+        }
+        await republish(anvil, deployed, operator_set, weights_by_operator, staleness_s)
 
     async with EvmChain.connect(config) as chain:
         yield ChainUnderTest(
@@ -271,7 +281,7 @@ def phase(
     metadata: bytes | None = None,
     **options: Any,
 ) -> PhaseDefinition:
-    """A phase that depends on the phases with these indexes, with defaults for what its type requires."""
+    """Build a phase definition that depends on the phases at the `after` indices, with valid defaults for its type."""
     gate = encode(always()) if kind is PhaseType.CONDITIONAL else b""
     plan = encode_continuous(timeout_s // 2, 2, "median") if kind is PhaseType.CONTINUOUS else b"\x01\x02"
     return PhaseDefinition(

@@ -20,26 +20,26 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, OperatorSetId
 
 LOCAL_AVS = Address(keccak(b"hourglass local avs")[-ADDRESS_BYTES:])
-"""An AVS without a contract, since nothing calls it on a local network."""
+"""The AVS address on local networks. No contract is deployed there, since nothing calls the AVS."""
 BALANCE_WEI = 1_000 * 10**18
 """The initial balance of aggregators and operators, far more than any test needs."""
 TABLE = "OperatorTable"
 ECDSA_TABLE = "EcdsaOperatorTable"
 DEPLOY_GAS = 2_000_000
-"""Gas besides the cost of the contract's code. This and the next two are for usual storage prices."""
+"""Gas for a deployment, excluding the cost of the code. This limit and the next two assume standard storage prices."""
 SETUP_GAS = 2_000_000
 PUBLISH_GAS_PER_OPERATOR = 200_000
 FEE_WEI = 20 * 10**9
-"""The chain starts with a base fee of 1 gwei, which can't rise to this within eight full blocks."""
+"""The maximum fee per gas. The base fee starts at 1 gwei and cannot reach this value within eight full blocks."""
 PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
 """EVM instructions."""
 RECEIPT_TIMEOUT_S = 120.0
 RECEIPT_POLL_S = 0.003
-SEND_AGAIN_S = 1.0
+RESEND_INTERVAL_S = 1.0
 
 
-SetName = int | OperatorSetId
-"""An operator set; a number alone is a set of `LOCAL_AVS`."""
+OperatorSetRef = int | OperatorSetId
+"""An operator set ID, or just the number of an operator set of `LOCAL_AVS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,14 +50,14 @@ class OperatorRegistration:
     """
 
     address: Address
-    keys: SecretKey | Mapping[SetName, SecretKey]
-    weights: Mapping[SetName, tuple[int, ...]]
-    ecdsa_keys: Mapping[SetName, Address] = field(default_factory=dict)
-    """The addresses of its keys in sets that sign with ECDSA."""
+    keys: SecretKey | Mapping[OperatorSetRef, SecretKey]
+    weights: Mapping[OperatorSetRef, tuple[int, ...]]
+    ecdsa_keys: Mapping[OperatorSetRef, Address] = field(default_factory=dict)
+    """The operator's ECDSA signing addresses, by operator set."""
 
-    def key(self, which: SetName) -> SecretKey:
+    def key(self, operator_set_ref: OperatorSetRef) -> SecretKey:
         """The operator's key in this set."""
-        return self.keys if isinstance(self.keys, SecretKey) else self.keys[which]
+        return self.keys if isinstance(self.keys, SecretKey) else self.keys[operator_set_ref]
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,22 +65,24 @@ class Deployment:
     """The deployed contracts, and their admin."""
 
     state_machine: Address
-    """The proxy that everybody calls."""
+    """The address of the state machine's proxy, which all clients call."""
     implementation: Address
     operator_table: Address
     ecdsa_table: Address
     """The table of operator sets that sign with ECDSA."""
     judge: Address
-    """The judge of evidence. The operator table removes slashed stake at its request."""
+    """The `EquivocationJudge` contract, which verifies slashing evidence and removes slashed stake from the operator
+    table.
+    """
     fee_vault: Address | None
     deliveries: Address
-    """Calls consumer contracts with certified results."""
+    """The `Deliveries` contract, which calls consumer contracts with certified results."""
     schedules: Address
     avs: Address
     admin: Account
 
     def settings(self, rpc_url: str, chain_id: int) -> dict[str, Any]:
-        """The `chain` settings of whoever works with these contracts, by this endpoint."""
+        """Return the `chain` settings for connecting to this deployment through the given RPC endpoint."""
         return {
             "rpc_url": rpc_url,
             "chain_id": chain_id,
@@ -89,9 +91,13 @@ class Deployment:
             "schedules": str(self.schedules),
         }
 
-    def identified(self, which: SetName) -> OperatorSetId:
-        """The operator set's id."""
-        return which if isinstance(which, OperatorSetId) else OperatorSetId(self.avs, which)
+    def operator_set_id(self, operator_set_ref: OperatorSetRef) -> OperatorSetId:
+        """Resolve an operator set number to a full `OperatorSetId`."""
+        return (
+            operator_set_ref
+            if isinstance(operator_set_ref, OperatorSetId)
+            else OperatorSetId(self.avs, operator_set_ref)
+        )
 
 
 async def deploy_local(
@@ -107,18 +113,22 @@ async def deploy_local(
     vault, which is free until `setSchedule`. Raises ChainError(TRANSACTION_REVERTED) with the failed step.
     """
     admin = chain.accounts[0]
-    script = await DeploymentScript.by(chain, admin)
+    script = await DeploymentScript.for_account(chain, admin)
 
     table = script.deploy("OperatorTable", str(admin.address))
     conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
     implementation = script.deploy("WorkflowStateMachine", str(registry), str(conditions))
     initialize = load_contract("WorkflowStateMachine").call(
-        "initialize", str(admin.address), str(table), str(LOCAL_AVS), [str(one) for one in aggregators]
+        "initialize",
+        str(admin.address),
+        str(table),
+        str(LOCAL_AVS),
+        [str(registration) for registration in aggregators],
     )
     machine = script.deploy("ERC1967Proxy", str(implementation), initialize)
     ecdsa_table = script.deploy("EcdsaOperatorTable", str(admin.address))
     script.call("WorkflowStateMachine", machine, SETUP_GAS, "setEcdsaVerifier", str(ecdsa_table))
-    # No transporter renews a local network's tables.
+    # Disable table expiry, because no transporter refreshes the operator tables on a local network.
     script.call("WorkflowStateMachine", machine, SETUP_GAS, "setMaxTableAge", 0)
     registrar = script.deploy("KeyRegistrar", str(table), str(ecdsa_table))
     judge = script.deploy("EquivocationJudge", str(machine), str(registrar), str(table))
@@ -132,7 +142,7 @@ async def deploy_local(
     _publish_tables(script, table, registrations, max_staleness_s)
     _publish_ecdsa_tables(script, ecdsa_table, registrations, max_staleness_s)
 
-    funded = {*aggregators, *(one.address for one in registrations)}
+    funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
     return Deployment(
         machine, implementation, table, ecdsa_table, judge, vault, deliveries, schedules, LOCAL_AVS, admin
@@ -146,15 +156,27 @@ def _publish_tables(
     max_staleness_s: int,
 ) -> None:
     sets = sorted(
-        {identified(which) for one in registrations for which in one.weights if which not in one.ecdsa_keys}
+        {
+            local_operator_set_id(operator_set_ref)
+            for registration in registrations
+            for operator_set_ref in registration.weights
+            if operator_set_ref not in registration.ecdsa_keys
+        }
     )
     for operator_set in sets:
         script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", _as_tuple(operator_set), max_staleness_s)
-    for one in registrations:
-        for which, weights in one.weights.items():
-            if which in one.ecdsa_keys:
+    for registration in registrations:
+        for operator_set_ref, weights in registration.weights.items():
+            if operator_set_ref in registration.ecdsa_keys:
                 continue
-            _register(script, table, one.address, one.key(which), identified(which), weights)
+            _register(
+                script,
+                table,
+                registration.address,
+                registration.key(operator_set_ref),
+                local_operator_set_id(operator_set_ref),
+                weights,
+            )
     for operator_set in sets:
         gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(registrations)
         script.call(TABLE, table, gas, "publishTable", _as_tuple(operator_set))
@@ -167,10 +189,10 @@ def _publish_ecdsa_tables(
     max_staleness_s: int,
 ) -> None:
     rows: dict[OperatorSetId, list[tuple[str, str, list[int]]]] = {}
-    for one in registrations:
-        for which, key in one.ecdsa_keys.items():
-            row = (str(one.address), str(key), list(one.weights[which]))
-            rows.setdefault(identified(which), []).append(row)
+    for registration in registrations:
+        for operator_set_ref, key in registration.ecdsa_keys.items():
+            row = (str(registration.address), str(key), list(registration.weights[operator_set_ref]))
+            rows.setdefault(local_operator_set_id(operator_set_ref), []).append(row)
     for operator_set, members in sorted(rows.items()):
         which_set = _as_tuple(operator_set)
         script.call(ECDSA_TABLE, table, SETUP_GAS, "configureOperatorSet", which_set, max_staleness_s)
@@ -178,13 +200,17 @@ def _publish_ecdsa_tables(
         script.call(ECDSA_TABLE, table, gas, "publishTable", which_set, members)
 
 
-def identified(which: SetName) -> OperatorSetId:
-    """The operator set's id on a local network."""
-    return which if isinstance(which, OperatorSetId) else OperatorSetId(LOCAL_AVS, which)
+def local_operator_set_id(operator_set_ref: OperatorSetRef) -> OperatorSetId:
+    """Resolve an operator set number to a full `OperatorSetId` of `LOCAL_AVS`."""
+    return (
+        operator_set_ref
+        if isinstance(operator_set_ref, OperatorSetId)
+        else OperatorSetId(LOCAL_AVS, operator_set_ref)
+    )
 
 
 def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
-    """The contract's struct."""
+    """Convert an operator set ID to the contract's `OperatorSet` struct."""
     return str(operator_set.avs), operator_set.number
 
 
@@ -221,19 +247,22 @@ async def republish(
     weights: Mapping[Address, tuple[int, ...]],
     max_staleness_s: int = 0,
 ) -> None:
-    """Publish a new table of a set with these weights, and limit how long its tables are valid.
+    """Publish a new operator table with the given weights and staleness limit.
 
-    Waits at least a second after the last table, since a set has only one per second. Raises
-    ChainError(TRANSACTION_REVERTED) with the failed step.
+    Advances the chain by one second first, since an operator set can have only one table per timestamp. Raises
+    ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     await chain.increase_time(1)
-    script, which = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
+    script, operator_set_ref = (
+        await DeploymentScript.for_account(chain, deployment.admin),
+        _as_tuple(operator_set),
+    )
     table = deployment.operator_table
-    script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", which, max_staleness_s)
+    script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", operator_set_ref, max_staleness_s)
     for operator, row in weights.items():
-        script.call(TABLE, table, SETUP_GAS, "setWeights", which, str(operator), list(row))
+        script.call(TABLE, table, SETUP_GAS, "setWeights", operator_set_ref, str(operator), list(row))
     gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(weights)
-    script.call(TABLE, table, gas, "publishTable", which)
+    script.call(TABLE, table, gas, "publishTable", operator_set_ref)
     await script.run()
 
 
@@ -245,16 +274,19 @@ async def replace_key(
     key: SecretKey,
 ) -> None:
     """Register another BLS key for an operator, with a weight of 1, and publish the set's table."""
-    script, which = await DeploymentScript.by(chain, deployment.admin), _as_tuple(operator_set)
+    script, operator_set_ref = (
+        await DeploymentScript.for_account(chain, deployment.admin),
+        _as_tuple(operator_set),
+    )
     table = deployment.operator_table
-    script.call(TABLE, table, SETUP_GAS, "deregisterOperator", which, str(operator))
+    script.call(TABLE, table, SETUP_GAS, "deregisterOperator", operator_set_ref, str(operator))
     _register(script, table, operator, key, operator_set, (1,))
-    script.call(TABLE, table, SETUP_GAS, "publishTable", which)
+    script.call(TABLE, table, SETUP_GAS, "publishTable", operator_set_ref)
     await script.run()
 
 
 async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes) -> Address:
-    """Deploy a contract that logs these topics and data; its address. At most 255 bytes of data."""
+    """Deploy a contract that emits one log, and return the contract's address. `data` is limited to 255 bytes."""
     words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]
     code = b"".join(
         bytes([PUSH32]) + word.ljust(WORD_BYTES, b"\0") + bytes([PUSH1, at * WORD_BYTES, MSTORE])
@@ -264,7 +296,7 @@ async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes
         code += bytes([PUSH32]) + topic
     code += bytes([PUSH1, len(data), PUSH1, 0, LOG0 + len(topics), PUSH1, 0, PUSH1, 0, RETURN])
     admin = chain.accounts[0]
-    script = await DeploymentScript.by(chain, admin)
+    script = await DeploymentScript.for_account(chain, admin)
     emitter = script.create("a contract that logs", code, SETUP_GAS)
     await script.run()
     return emitter
@@ -272,29 +304,29 @@ async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes
 
 @dataclass(slots=True)
 class DeploymentScript:
-    """The admin's transactions in order, signed in advance: a contract's address is known before it exists."""
+    """A sequence of pre-signed admin transactions. Contract addresses are computed from nonces before deployment."""
 
     chain: DevelopmentChain
     admin: Account
     nonce: int
     prices: StoragePrices
-    most_gas: int = 0
+    max_gas_limit: int = 0
     """The highest gas limit of any step."""
     steps: list[tuple[str, str]] = field(default_factory=list)
     """Each step's name and raw transaction."""
 
     def deploy(self, contract: str, *arguments: object) -> Address:
-        """Add a contract's deployment; its future address."""
+        """Queue the deployment of a named contract, and return its future address."""
         return self.create(f"deploying {contract}", load_contract(contract).creation(*arguments), DEPLOY_GAS)
 
     def create(self, name: str, code: bytes, gas: int) -> Address:
-        """Add a contract's creation with this code; its future address."""
+        """Queue a contract creation with the given init code, and return the contract's future address."""
         address = create_address(self.admin.address, self.nonce)
         self._add(name, code, self.prices.limit(gas, len(code)), None)
         return address
 
     def call(self, contract: str, to: Address, gas: int, function: str, *arguments: object) -> None:
-        """Add a call of a contract, with this gas at the usual price of storage."""
+        """Queue a contract call. `gas` assumes standard storage prices and is adjusted for the chain."""
         data = load_contract(contract).call(function, *arguments)
         self._add(function, data, self.prices.limit(gas), to)
 
@@ -304,50 +336,51 @@ class DeploymentScript:
         raw = signed_transaction(transaction, self.admin.secret)
         self.steps.append((name, f"0x{raw.hex()}"))
         self.nonce += 1
-        self.most_gas = max(self.most_gas, gas)
+        self.max_gas_limit = max(self.max_gas_limit, gas)
 
     @classmethod
-    async def by(cls, chain: DevelopmentChain, admin: Account) -> "DeploymentScript":
-        """A script for this account, from its next transaction on."""
+    async def for_account(cls, chain: DevelopmentChain, admin: Account) -> "DeploymentScript":
+        """Create an empty script that starts at the account's next nonce."""
         nonce = await chain.request("eth_getTransactionCount", str(admin.address), "latest")
         return cls(chain, admin, int(nonce, 16), await read_storage_prices(chain.rpc))
 
     async def run(self) -> None:
         """Send all transactions, and check that each succeeds."""
-        if self.prices.is_apart:
-            await self._enlarge_blocks()
-        # anvil rarely loses a transaction that arrives while it mines another. With slow blocks they are still sent
-        # together, as each would otherwise wait for a block.
+        if self.prices.is_metered_separately:
+            await self._raise_block_gas_limit()
+        # anvil occasionally loses a transaction that arrives while another is being mined, so send them one by one
+        # under automine. With interval mining, send them together, or each would wait for its own block.
         if await self.chain.request("anvil_getAutomine"):
             for step in self.steps:
-                await self._see_through([step])
+                await self._send_and_confirm([step])
         else:
-            await self._see_through(self.steps)
+            await self._send_and_confirm(self.steps)
 
-    async def _enlarge_blocks(self) -> None:
-        """Raise the block's gas limit: on chains with expensive code, large contracts need more than anvil's
-        default."""
-        newest = await self.chain.request("eth_getBlockByNumber", "latest", False)
-        if int(newest["gasLimit"], 16) < self.most_gas:
-            await self.chain.request("evm_setBlockGasLimit", hex(2 * self.most_gas))
+    async def _raise_block_gas_limit(self) -> None:
+        """Raise the block gas limit if necessary: where storing code is expensive, large contracts exceed anvil's
+        default.
+        """
+        head = await self.chain.request("eth_getBlockByNumber", "latest", False)
+        if int(head["gasLimit"], 16) < self.max_gas_limit:
+            await self.chain.request("evm_setBlockGasLimit", hex(2 * self.max_gas_limit))
 
-    async def _see_through(self, steps: Sequence[tuple[str, str]]) -> None:
+    async def _send_and_confirm(self, steps: Sequence[tuple[str, str]]) -> None:
         sent = [(name, raw, await self.chain.request("eth_sendRawTransaction", raw)) for name, raw in steps]
         async with asyncio.timeout(RECEIPT_TIMEOUT_S):
             for name, raw, tx_hash in sent:
-                if (await self._mined(raw, tx_hash))["status"] != "0x1":
+                if (await self._wait_for_receipt(raw, tx_hash))["status"] != "0x1":
                     raise ChainError(Reason.TRANSACTION_REVERTED, f"{name} ({tx_hash}) failed.")
 
-    async def _mined(self, raw: str, tx_hash: str) -> dict[str, str]:
+    async def _wait_for_receipt(self, raw: str, tx_hash: str) -> dict[str, str]:
         clock = asyncio.get_running_loop().time
-        send_again_at = clock() + SEND_AGAIN_S
+        send_again_at = clock() + RESEND_INTERVAL_S
         while True:
             found: dict[str, str] | None = await self.chain.request("eth_getTransactionReceipt", tx_hash)
             if found is not None:
                 return found
             if clock() >= send_again_at:
-                # Resend it in case anvil lost it; anvil refuses one that it still has.
+                # Resend in case anvil lost the transaction. anvil rejects a duplicate that is still in its mempool.
                 with suppress(ChainError):
                     await self.chain.request("eth_sendRawTransaction", raw)
-                send_again_at = clock() + SEND_AGAIN_S
+                send_again_at = clock() + RESEND_INTERVAL_S
             await asyncio.sleep(RECEIPT_POLL_S)

@@ -1,8 +1,7 @@
-"""Makes a workflow's handlers faulty, for demonstrations.
+"""Makes a workflow's handlers return wrong values, to demonstrate a faulty operator.
 
-The definition stays the same, so that the agent serves it. The handlers return other values than those of honest
-operators, as with a stale source, a bug or a lie. The others' quorum completes without this operator, and the result
-names it.
+The workflow definition is unchanged, so the agent still serves the workflow. The wrong values simulate a stale data
+source, a bug or a Byzantine operator. The honest operators reach a quorum without the faulty operator.
 """
 
 from typing import Any
@@ -12,25 +11,25 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 
 
-def faulty(workflow: Workflow) -> Workflow:
+def make_faulty(workflow: Workflow) -> Workflow:
     """Make the workflow's handlers faulty, and return the workflow."""
     for phase in workflow.phases:
         # Changed in place, since phases refer to each other as objects.
-        object.__setattr__(phase, "handler", _spoiled(phase))
+        object.__setattr__(phase, "handler", _faulty_handler(phase))
     return workflow
 
 
-def _spoiled(phase: Phase[Any]) -> Handler[Any]:
+def _faulty_handler(phase: Phase[Any]) -> Handler[Any]:
     honest = phase.handler
 
     async def handler(ctx: Context) -> Any:
-        return _other(await honest(ctx))
+        return _corrupt(await honest(ctx))
 
     return handler
 
 
-def _other(value: Any) -> Any:
-    """Another value of the same type."""
+def _corrupt(value: Any) -> Any:
+    """Return a corrupted value of the same type. Values of unsupported types are returned unchanged."""
     match value:
         case bool():
             return not value

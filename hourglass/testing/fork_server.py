@@ -1,8 +1,9 @@
-"""A process that has loaded the nodes' code and forks into any node: `python -m hourglass.testing.fork_server`.
+"""Fork server that preloads the node code and forks a process per node: `python -m hourglass.testing.fork_server`.
 
-Loading takes a second of CPU per node, and a local network has six. A request comes over the socket on standard input:
-one line of JSON (`NodeLaunch`) with three descriptors, for the node's standard output, its log and its exit code. The
-answer is the node's process id, on a line. The template ends with the socket.
+Importing the code takes a second of CPU per node, and a local network has six nodes. Requests arrive on the socket
+passed as standard input. Each request is one line of JSON (`NodeLaunch`) plus three file descriptors, for the node's
+standard output, log and exit code. The response is a line with the node's process ID. The server exits when the socket
+closes.
 """
 
 import faulthandler
@@ -19,7 +20,7 @@ import traceback
 from dataclasses import asdict, dataclass, field
 from typing import NoReturn
 
-CODE = (
+PRELOADED_MODULES = (
     "agent.config",
     "agent.node",
     "agent.performers.opening",
@@ -47,8 +48,8 @@ CODE = (
     "hourglass.cli.config.loading",
     "pydantic.type_adapter",
 )
-"""The modules that nodes import after their start. A missing one is only loaded later."""
-CONTRACTS = (
+"""The modules to preload. A node imports any module that is missing from this list on demand."""
+PRELOADED_CONTRACTS = (
     "WorkflowStateMachine",
     "OperatorTable",
     "EcdsaOperatorTable",
@@ -59,7 +60,7 @@ CONTRACTS = (
 )
 """The contracts whose interfaces nodes load at their start."""
 FAULT_HANDLER = "PYTHONFAULTHANDLER"
-"""The only relevant variable that Python itself reads, and only at its start."""
+"""Python reads this environment variable only at startup, so a forked node has to apply the setting itself."""
 DESCRIPTORS = 3
 CHUNK_BYTES = 65_536
 
@@ -75,36 +76,36 @@ class NodeLaunch:
     folder: str
     """The working directory."""
 
-    def line(self) -> bytes:
-        """The request as a line for the template."""
+    def to_json_line(self) -> bytes:
+        """Serialize the request as one line of JSON for the fork server."""
         return json.dumps(asdict(self)).encode() + b"\n"
 
 
 @dataclass(slots=True)
-class Template:
+class ForkServer:
     """Forks nodes, and reports their exit codes."""
 
     asked: socket.socket
-    wakened: socket.socket
-    """Readable when a node has ended."""
-    ends: dict[int, int] = field(default_factory=dict)
+    wakeup_socket: socket.socket
+    """A socket that becomes readable when a child process exits."""
+    exit_code_fds: dict[int, int] = field(default_factory=dict)
     """The descriptor for each node's exit code, by process id."""
 
-    def work(self) -> None:
+    def serve(self) -> None:
         """Serve requests until the socket closes."""
         with selectors.DefaultSelector() as selector:
             selector.register(self.asked, selectors.EVENT_READ)
-            selector.register(self.wakened, selectors.EVENT_READ)
+            selector.register(self.wakeup_socket, selectors.EVENT_READ)
             while True:
                 ready = {key.fileobj for key, _ in selector.select()}
-                if self.wakened in ready:
-                    self.wakened.recv(CHUNK_BYTES)
-                if self.asked in ready and not self._answer():
+                if self.wakeup_socket in ready:
+                    self.wakeup_socket.recv(CHUNK_BYTES)
+                if self.asked in ready and not self._handle_request():
                     return
-                self._tell_ends()
+                self._report_exit_codes()
 
-    def _answer(self) -> bool:
-        """Handle a request; False at the end."""
+    def _handle_request(self) -> bool:
+        """Handle one fork request. Return False if the socket has closed."""
         line, descriptors, _, _ = socket.recv_fds(self.asked, CHUNK_BYTES, DESCRIPTORS)
         while line and not line.endswith(b"\n"):
             line += self.asked.recv(CHUNK_BYTES)
@@ -114,46 +115,46 @@ class Template:
         if (pid := os.fork()) == 0:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for descriptor in (end, *self.ends.values()):
+            for descriptor in (end, *self.exit_code_fds.values()):
                 os.close(descriptor)
             self.asked.close()
-            _become(NodeLaunch(**json.loads(line)), output, log)
+            _run_node(NodeLaunch(**json.loads(line)), output, log)
         os.close(output)
         os.close(log)
-        self.ends[pid] = end
+        self.exit_code_fds[pid] = end
         self.asked.sendall(b"%d\n" % pid)
         return True
 
-    def _tell_ends(self) -> None:
-        for pid in list(self.ends):
+    def _report_exit_codes(self) -> None:
+        for pid in list(self.exit_code_fds):
             ended, status = os.waitpid(pid, os.WNOHANG)
             if ended:
-                with open(self.ends.pop(pid), "wb", closefd=True) as end:
+                with open(self.exit_code_fds.pop(pid), "wb", closefd=True) as end:
                     end.write(b"%d" % os.waitstatus_to_exitcode(status))
 
 
 def main() -> None:
     """Load the code, then serve standard input."""
-    # Loaded objects stay for ever, and forks share memory that the garbage collector does not touch.
+    # Freeze the preloaded objects, so that garbage collection does not touch them and forks keep sharing their memory.
     gc.disable()
-    _read()
+    _preload()
     gc.freeze()
     gc.enable()
-    wakened, wake = socket.socketpair()
+    wakeup_socket, wake = socket.socketpair()
     wake.setblocking(False)
     signal.set_wakeup_fd(wake.fileno())
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    with socket.socket(fileno=os.dup(sys.stdin.fileno())) as asked:
-        Template(asked, wakened).work()
+    with socket.socket(fileno=os.dup(sys.stdin.fileno())) as request_socket:
+        ForkServer(request_socket, wakeup_socket).serve()
     # A normal exit would free everything that was loaded, which takes half a second.
     os._exit(0)
 
 
-def _read() -> None:
+def _preload() -> None:
     """Load everything that all nodes have in common."""
-    for module in CODE:
+    for module in PRELOADED_MODULES:
         importlib.import_module(module)
-    from aggregator.console.rendering import prepare
+    from aggregator.console.rendering import precompile_templates
     from hourglass.bls.signatures import default_backend
     from hourglass.chain.codec import load_contract
     from hourglass.keystores.encryption import IV_BYTES, aes
@@ -161,24 +162,26 @@ def _read() -> None:
     default_backend()
     # The cipher's library is loaded at its first use.
     aes(bytes(IV_BYTES), bytes(IV_BYTES), b"")
-    prepare()
-    for name in CONTRACTS:
+    precompile_templates()
+    for name in PRELOADED_CONTRACTS:
         load_contract(name)
 
 
-def _become(wanted: NodeLaunch, output: int, log: int) -> NoReturn:
-    """Run the command as if it had been started directly. The node stays in the template's process group, and ends with
-    it."""
-    nothing = os.open(os.devnull, os.O_RDONLY)
-    for descriptor, standard in ((nothing, 0), (output, 1), (log, 2)):
+def _run_node(launch: NodeLaunch, output: int, log: int) -> NoReturn:
+    """Run the `hourglass` command in the forked child, then exit.
+
+    The node stays in the fork server's process group and is killed with that group.
+    """
+    devnull = os.open(os.devnull, os.O_RDONLY)
+    for descriptor, standard in ((devnull, 0), (output, 1), (log, 2)):
         os.dup2(descriptor, standard)
         os.close(descriptor)
-    os.chdir(wanted.folder)
+    os.chdir(launch.folder)
     os.environ.clear()
-    os.environ.update(wanted.environment)
-    if FAULT_HANDLER in wanted.environment:
+    os.environ.update(launch.environment)
+    if FAULT_HANDLER in launch.environment:
         faulthandler.enable()
-    sys.argv = ["hourglass", *wanted.arguments]
+    sys.argv = ["hourglass", *launch.arguments]
     code: str | int | None = None
     try:
         runpy.run_module("hourglass.cli", run_name="__main__")
@@ -189,7 +192,7 @@ def _become(wanted: NodeLaunch, output: int, log: int) -> NoReturn:
         traceback.print_exc()
     sys.stdout.flush()
     sys.stderr.flush()
-    # A normal exit of a fork needs seconds of CPU time to free the template's objects.
+    # Skip interpreter cleanup, which would spend seconds of CPU time freeing the preloaded objects.
     os._exit(code if isinstance(code, int) else int(code is not None))
 
 

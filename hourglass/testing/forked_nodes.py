@@ -1,4 +1,4 @@
-"""Starts nodes as forks of a template process (`fork_server.py`), which has loaded their code already."""
+"""Starts nodes quickly by forking them from a fork server (`fork_server.py`) that has preloaded their code."""
 
 import asyncio
 import atexit
@@ -13,66 +13,71 @@ from dataclasses import dataclass, field
 from typing import BinaryIO
 
 from hourglass.testing.fork_server import NodeLaunch
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import child_process_group
 
-_ONE_AT_A_TIME = threading.Lock()
+_LOCK = threading.Lock()
 
 
 @dataclass(slots=True)
-class _Template:
-    """The template process. This process has at most one."""
+class _ForkServerClient:
+    """Client for the fork server subprocess. Each process runs at most one fork server."""
 
     process: subprocess.Popen[bytes]
     asked: socket.socket
 
     @classmethod
-    def start(cls) -> "_Template":
-        ours, theirs = socket.socketpair()
-        # Safe import path: files in the folder where a network is started must not replace modules.
+    def start(cls) -> "_ForkServerClient":
+        client_socket, server_socket = socket.socketpair()
+        # `-P` keeps the working directory off the import path, so that local files cannot shadow modules.
         command = [sys.executable, "-P", "-m", "hourglass.testing.fork_server"]
         try:
-            with theirs:
-                group = group_of_this_process()
-                template = cls(subprocess.Popen(command, stdin=theirs.fileno(), process_group=group), ours)
+            with server_socket:
+                group = child_process_group()
+                template = cls(
+                    subprocess.Popen(command, stdin=server_socket.fileno(), process_group=group),
+                    client_socket,
+                )
         except BaseException:
-            ours.close()
+            client_socket.close()
             raise
-        atexit.register(template.end)
+        atexit.register(template.stop)
         return template
 
-    def end(self) -> None:
-        """Stop the template. Its nodes continue as long as this process."""
+    def stop(self) -> None:
+        """Stop the fork server. Nodes that were already forked keep running until the current process exits."""
         self.asked.close()
         self.process.wait()
 
-    def fork(self, wanted: NodeLaunch, descriptors: list[int]) -> int:
-        """Fork a node; its process id. Blocks up to a second if the template has just been started. Raises OSError."""
-        socket.send_fds(self.asked, [wanted.line()], descriptors)
-        answer = self.asked.recv(32)
-        if not answer:
-            raise ChildProcessError(f"the template process has ended with {self.process.wait()}")
-        return int(answer)
+    def fork(self, launch: NodeLaunch, descriptors: list[int]) -> int:
+        """Fork a node and return its process ID. Blocks for up to a second while the fork server starts. Raises
+        OSError.
+        """
+        socket.send_fds(self.asked, [launch.to_json_line()], descriptors)
+        response = self.asked.recv(32)
+        if not response:
+            raise ChildProcessError(f"the fork server exited with code {self.process.wait()}")
+        return int(response)
 
 
-_TEMPLATES: list[_Template] = []
-"""The running template, if any."""
+_FORK_SERVERS: list[_ForkServerClient] = []
+"""The running fork server, if any."""
 
 
 def preload() -> None:
-    """Start the template now, so that it loads the nodes' code before the first node is needed."""
-    with _ONE_AT_A_TIME:
-        _template()
+    """Start the fork server early, so that the node code is loaded before the first node is needed."""
+    with _LOCK:
+        _ensure_fork_server()
 
 
-def _template() -> _Template:
-    if not _TEMPLATES or _TEMPLATES[-1].process.poll() is not None:
-        _TEMPLATES[:] = [_Template.start()]
-    return _TEMPLATES[-1]
+def _ensure_fork_server() -> _ForkServerClient:
+    if not _FORK_SERVERS or _FORK_SERVERS[-1].process.poll() is not None:
+        _FORK_SERVERS[:] = [_ForkServerClient.start()]
+    return _FORK_SERVERS[-1]
 
 
-def _fork(wanted: NodeLaunch, descriptors: list[int]) -> int:
-    with _ONE_AT_A_TIME:
-        return _template().fork(wanted, descriptors)
+def _fork(launch: NodeLaunch, descriptors: list[int]) -> int:
+    with _LOCK:
+        return _ensure_fork_server().fork(launch, descriptors)
 
 
 @dataclass(slots=True)
@@ -83,32 +88,32 @@ class ForkedNode:
     output: asyncio.StreamReader
     _transport: asyncio.ReadTransport
     returncode: int | None = None
-    """None while it runs; -n: ended by signal n."""
+    """The exit code: None while the node runs, or -n if signal n terminated the node."""
     _ended: asyncio.Event = field(default_factory=asyncio.Event)
 
     @classmethod
-    async def start(cls, wanted: NodeLaunch, log: BinaryIO) -> "ForkedNode":
-        """Raises OSError."""
-        output, told = os.pipe()
-        end, told_end = os.pipe()
+    async def start(cls, launch: NodeLaunch, log: BinaryIO) -> "ForkedNode":
+        """Fork a node that writes its standard error to `log`. Raises OSError on failure."""
+        output, output_write_fd = os.pipe()
+        end, exit_write_fd = os.pipe()
         try:
-            pid = await asyncio.to_thread(_fork, wanted, [told, log.fileno(), told_end])
+            pid = await asyncio.to_thread(_fork, launch, [output_write_fd, log.fileno(), exit_write_fd])
         except BaseException:
             os.close(output)
             os.close(end)
             raise
         finally:
-            os.close(told)
-            os.close(told_end)
+            os.close(output_write_fd)
+            os.close(exit_write_fd)
         loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
         transport, _ = await loop.connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(output, "rb", 0)
         )
         node = cls(pid, reader, transport)
-        loop.add_reader(end, node._end, end)
+        loop.add_reader(end, node._on_exit, end)
         return node
 
-    def _end(self, descriptor: int) -> None:
+    def _on_exit(self, descriptor: int) -> None:
         asyncio.get_running_loop().remove_reader(descriptor)
         self.returncode = int(os.read(descriptor, 32) or -signal.SIGKILL)
         os.close(descriptor)
@@ -116,12 +121,12 @@ class ForkedNode:
         self._ended.set()
 
     async def wait(self) -> int | None:
-        """Wait for its end, and return its exit code."""
+        """Wait for the node to exit, and return its exit code."""
         await self._ended.wait()
         return self.returncode
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Does nothing if the node has ended."""
+        """Send a signal to the node, unless the node has already exited."""
         if self.returncode is None:
             with suppress(ProcessLookupError):
                 os.kill(self.pid, number)

@@ -1,9 +1,9 @@
-"""Functions with which a test calls handlers and reducers without a network."""
+"""Helpers for unit-testing handlers and reducers without a network."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from hourglass.testing.contract_answers import Plays, StubChain, contracts_of
+from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
@@ -17,7 +17,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     StakeWeight,
     Tick,
-    address_in,
+    to_address,
 )
 from hourglass.workflow.reducers import Weighed
 
@@ -30,24 +30,41 @@ def context_for(
     tick: int = 0,
     trigger_data: bytes | None = None,
     operator: bytes = bytes(20),
-    chain: Mapping[Address | str, Plays] | None = None,
+    chain: Mapping[Address | str, ContractSpec] | None = None,
     block: int = 1,
     time: int = 0,
     awaited: SeenEvent | None = None,
 ) -> Context:
-    """The context for one call of `phase.handler`.
+    """Build a `Context` for calling a phase's handler directly.
 
-    `results`: results of the phases in its `after`, as `ctx.result` returns them; None or omitted for a phase
-    without one. `tick`: for a CONTINUOUS phase, from 1. `operator`: the 20 bytes of an address. `chain`: the
-    contracts that the handler reads by `ctx.chain`, as `hourglass.testing.contract_answers` shows, at this `block`
-    and `time`. `awaited`: the event for which its condition waited, made by `logged`. Raises
-    HandlerError(HANDLER_WRONG_TYPE) for a result of another type, and ValueError for inputs that no handler would
-    get.
+        ctx = context_for(update, b"ETH/USD", {agree: 4998})
+        result = await update.handler(ctx)
+
+    Args:
+        phase: The phase whose handler the test calls.
+        payload: The execution's input.
+        results: The results of the phases in `after`, as `ctx.result` returns them. Omit a phase, or pass None, if the
+            phase has no result.
+        tick: The tick number of a CONTINUOUS phase, starting at 1.
+        trigger_data: The data with which a conditional phase was triggered.
+        operator: The operator's 20-byte address.
+        chain: Mock contracts that the handler reads through `ctx.chain`, in the format of
+            `hourglass.testing.contract_answers`.
+        block: The block number that `ctx.chain` reports.
+        time: The block timestamp that `ctx.chain` reports.
+        awaited: The event that met the phase's condition. Build the event with `logged`.
+
+    Returns:
+        The context to pass to `phase.handler`.
+
+    Raises:
+        HandlerError: A result does not match its phase's type (`HANDLER_WRONG_TYPE`).
+        ValueError: `results` contains a phase that is not in `after`, or `chain` is invalid.
     """
-    for one in results or {}:
-        if not any(one is other or one.name == other for other in phase.settings.after):
+    for dependency in results or {}:
+        if not any(dependency is other or dependency.name == other for other in phase.settings.after):
             raise ValueError(
-                f"phase {one.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
+                f"phase {dependency.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
             )
     return Context(
         workflow_name="",
@@ -56,10 +73,12 @@ def context_for(
         attempt=Attempt(1),
         tick=Tick(tick),
         payload=payload,
-        results={one.index: None for one in phase.settings.after if isinstance(one, Phase)}
+        results={
+            dependency.index: None for dependency in phase.settings.after if isinstance(dependency, Phase)
+        }
         | {
-            one.index: None if result is None else one.result_type.encode(result)
-            for one, result in (results or {}).items()
+            dependency.index: None if result is None else dependency.result_type.encode(result)
+            for dependency, result in (results or {}).items()
         },
         trigger_data=trigger_data,
         operator=Address(operator),
@@ -70,26 +89,48 @@ def context_for(
 
 
 def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
-    """An event for `ctx.awaited`: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
+    """Build a contract event for `ctx.awaited`: `logged(TOKEN, "Transfer(address,address,uint256)", ALICE, BOB, 5)`.
 
-    The first three arguments are indexed unless some are marked. Raises ValueError for wrong arguments.
+    Args:
+        emitter: The address of the contract that emits the event.
+        event: The event signature. If no parameter is marked `indexed`, the first three are indexed.
+        *arguments: The event's arguments.
+
+    Returns:
+        The event, to pass as `awaited` to `context_for`.
+
+    Raises:
+        ValueError: The arguments do not match the signature.
     """
     topics, data = abi_signatures.event(event).log(arguments)
-    return SeenEvent(address_in(emitter), topics, data, BlockNumber(1), 0, bytes(WORD_BYTES))
+    return SeenEvent(to_address(emitter), topics, data, BlockNumber(1), 0, bytes(WORD_BYTES))
 
 
-def _reader(chain: Mapping[Address | str, Plays], block: BlockNumber, time: ChainTime) -> ChainReader:
-    return ChainReader(block, time, StubChain(contracts_of(chain), block))
+def _reader(chain: Mapping[Address | str, ContractSpec], block: BlockNumber, time: ChainTime) -> ChainReader:
+    return ChainReader(block, time, StubChain(build_mock_contracts(chain), block))
 
 
 def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
-    """The value to which the phase's reducer reduces these observations, each with its operator's stake.
+    """Run a phase's reducer on the given observations.
 
-    Raises ValueError for a phase without a reducer, HandlerError(HANDLER_WRONG_TYPE) for a value that operators could
-    not sign, such as a float, and anything that the reducer raises.
+    Any exception that the reducer raises propagates to the caller.
+
+    Args:
+        phase: A phase with a reducer.
+        observations: One `(value, stake)` pair per operator.
+
+    Returns:
+        The value on which the operators would agree.
+
+    Raises:
+        ValueError: The phase has no reducer.
+        HandlerError: A value cannot be signed, such as a float (`HANDLER_WRONG_TYPE`).
     """
     if phase.reducer is None:
         raise ValueError(f"phase {phase.name!r} has no reducer")
-    kind = phase.value_type
-    seen = [Weighed(kind.decode(kind.encode(value)), StakeWeight(stake)) for value, stake in observations]
-    return kind.decode(kind.encode(phase.reducer.reduce(seen)))
+    value_type = phase.value_type
+    weighted = [
+        Weighed(value_type.decode(value_type.encode(value)), StakeWeight(stake))
+        for value, stake in observations
+    ]
+    return value_type.decode(value_type.encode(phase.reducer.reduce(weighted)))

@@ -14,15 +14,15 @@ from typing import Any, Literal
 
 from hourglass.chain.calls import Account
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
-from hourglass.testing.deployment import Deployment, SetName, deploy_local, identified
+from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
 from hourglass.testing.development_chain import keep_mining
 from hourglass.testing.forked_nodes import preload
 from hourglass.testing.nats_server import (
-    COMMANDS,
+    CLI_BUS_USER,
     NatsServer,
+    authorize_nodes,
     bus_settings,
     free_port,
-    let_in,
     secured_server,
 )
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer, aggregator_consumer
 
 POLL_INTERVAL_S = 0.05
-ONLY_SET: tuple[SetName, ...] = (1,)
+DEFAULT_OPERATOR_SETS: tuple[OperatorSetRef, ...] = (1,)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,40 +41,42 @@ class OperatorPlan:
     """One operator of a local network."""
 
     name: str
-    weight: int | Mapping[SetName, int]
-    """The operator's stake in every operator set, or in the named ones only."""
+    weight: int | Mapping[OperatorSetRef, int]
+    """The operator's stake: one weight for all operator sets, or a weight per operator set."""
     workflows: tuple[str, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
     """The handlers' environment."""
     performer: Mapping[str, Any] | None = None
     """The gRPC performer, as in the agent's settings."""
 
-    def stakes(self, operator_sets: Sequence[SetName]) -> dict[SetName, int]:
+    def stakes(self, operator_sets: Sequence[OperatorSetRef]) -> dict[OperatorSetRef, int]:
         """The stake by operator set."""
         weights = (
             self.weight if isinstance(self.weight, Mapping) else dict.fromkeys(operator_sets, self.weight)
         )
-        return {which: weights[which] for which in operator_sets if weights.get(which)}
+        return {
+            operator_set: weights[operator_set] for operator_set in operator_sets if weights.get(operator_set)
+        }
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkPlan:
-    """The network to start."""
+    """The configuration of a local network."""
 
     operators: tuple[OperatorPlan, ...]
-    operator_sets: tuple[SetName, ...] = ONLY_SET
+    operator_sets: tuple[OperatorSetRef, ...] = DEFAULT_OPERATOR_SETS
     aggregators: int = 1
-    ecdsa_sets: tuple[SetName, ...] = ()
+    ecdsa_sets: tuple[OperatorSetRef, ...] = ()
     """The operator sets that sign with ECDSA."""
-    tasks: Mapping[SetName, TaskTerms] = field(default_factory=dict)
-    """The operator sets that also run plain tasks. Without any there is no mailbox."""
+    tasks: Mapping[OperatorSetRef, TaskTerms] = field(default_factory=dict)
+    """The operator sets that also run TaskMailbox tasks. If empty, no TaskMailbox is deployed."""
     pace: Mapping[str, float] = field(default_factory=dict)
     chain_id: int = DEFAULT_CHAIN_ID
     chains: int = 1
-    """2: results also take effect on a second chain, whose id is the next one."""
+    """The number of chains. With 2, a destination chain with the next chain ID is started as well."""
     chain_port: int | None = None
     block_s: float | None = None
-    """How long a block takes once all is ready; None: each transaction has its own at once."""
+    """The block time in seconds after startup. None mines each transaction immediately."""
     bus_port: int | None = None
     secured: bool = False
     """Whether the bus uses TLS, keys and permissions."""
@@ -84,7 +86,7 @@ class NetworkPlan:
     reload: bool = False
     """Whether operators load changed handlers automatically."""
     endpoint: Literal["http", "ws", "ipc"] = "http"
-    """How nodes reach the chain."""
+    """The transport over which nodes connect to the chain."""
 
 
 @dataclass(slots=True)
@@ -109,32 +111,32 @@ class LocalNetwork:
     chain_url: str
     """The endpoint that all nodes use."""
     mailbox: Address | None = None
-    """The mailbox for plain tasks."""
+    """The TaskMailbox address, if a TaskMailbox is deployed."""
     second: SecondChain | None = None
 
     @property
     def network_file(self) -> Path:
-        """The file with which other commands find this network."""
+        """The path of the `network.yaml` file that CLI commands use to connect to this network."""
         return self.folder / "network.yaml"
 
     @property
     def api_url(self) -> str:
         """The URL of the first aggregator's status API."""
-        return f"http://127.0.0.1:{self.aggregators[0].process.announced}"
+        return f"http://127.0.0.1:{self.aggregators[0].process.ready_text}"
 
     def name_of(self, address: str) -> str:
         """An operator's name by address."""
         return next((node.name for node in self.agents if str(node.account.address) == address), address)
 
     def logs(self) -> dict[str, str]:
-        """All nodes' logs by name, for finding errors."""
+        """Return each node's log by node name, for debugging."""
         nodes = (*self.agents, *self.aggregators)
         return {node.name: node.process.log.read_text("utf-8", errors="replace") for node in nodes}
 
 
 @contextmanager
 def temporary_folder() -> Iterator[Path]:
-    """A folder for as long as the context lasts."""
+    """Yield a temporary folder that is removed when the context exits."""
     with tempfile.TemporaryDirectory(prefix="hourglass-") as folder:
         yield Path(folder)
 
@@ -145,23 +147,25 @@ async def start_local(
     announce: Callable[[str], None] = lambda _: None,
     prepare: Callable[[LocalNetwork], Awaitable[None]] | None = None,
 ) -> AsyncIterator[LocalNetwork]:
-    """Start everything, wait until all nodes are ready, and stop and remove everything on leaving.
+    """Start a local network and yield it once all nodes are ready. On exit, stop all processes and remove all files.
 
-    `announce` gets a short message for each part that is ready. `prepare` gets the network before its nodes start, and
-    may change their settings.
+    `announce` receives a progress message as each component becomes ready. `prepare` is called with the network before
+    the nodes start, and may change their settings.
     """
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
-        people = [
-            OperatorSecrets.generate(one.stakes(plan.operator_sets), plan.ecdsa_sets)
-            for one in plan.operators
+        operator_secrets = [
+            OperatorSecrets.generate(operator.stakes(plan.operator_sets), plan.ecdsa_sets)
+            for operator in plan.operators
         ]
         aggregators = [new_account() for _ in range(plan.aggregators)]
-        bus_folder = NodeFolder.make(folder, "nats").written_in
+        bus_folder = NodeFolder.make(folder, "nats").local_path
         socket = folder / "chain.ipc" if plan.endpoint == "ipc" else None
         nats, anvil, _ = await asyncio.gather(
             stack.enter_async_context(
-                await _bus(plan, bus_folder, people, [one.address for one in aggregators])
+                await _bus_server(
+                    plan, bus_folder, operator_secrets, [aggregator.address for aggregator in aggregators]
+                )
             ),
             stack.enter_async_context(Anvil.start(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
             asyncio.to_thread(preload),
@@ -169,7 +173,13 @@ async def start_local(
         if plan.secured:
             # The user's address is known only once the chain runs, and a new NATS account needs a restart.
             addresses = [account.address for account in aggregators]
-            let_in(bus_folder, nats.port, _sets_by_operator(people), addresses, anvil.accounts[0].address)
+            authorize_nodes(
+                bus_folder,
+                nats.port,
+                _sets_by_operator(operator_secrets),
+                addresses,
+                anvil.accounts[0].address,
+            )
             await nats.stop()
             await nats.up()
         announce(f"NATS with JetStream on {nats.url}")
@@ -181,7 +191,7 @@ async def start_local(
             anvil,
             await deploy_local(
                 anvil,
-                [keys.registration for keys in people],
+                [keys.registration for keys in operator_secrets],
                 [account.address for account in aggregators],
             ),
             agents=[],
@@ -189,48 +199,61 @@ async def start_local(
             chain_url=chain_url,
         )
         if plan.tasks:
-            terms = {network.deployment.identified(which): one for which, one in plan.tasks.items()}
+            terms = {
+                network.deployment.operator_set_id(operator_set): task_terms
+                for operator_set, task_terms in plan.tasks.items()
+            }
             network.mailbox = await deploy_mailbox(anvil, network.deployment, terms)
-        announce(f"contracts deployed, {len(people)} operators registered with their stake")
+        announce(f"contracts deployed, {len(operator_secrets)} operators registered with their stake")
         if plan.chains > 1:
-            signs = plan.operator_sets[0]
-            opening = second_chain(anvil, network.deployment, signs, signs in plan.ecdsa_sets)
+            signing_set = plan.operator_sets[0]
+            opening = second_chain(anvil, network.deployment, signing_set, signing_set in plan.ecdsa_sets)
             network.second = await stack.enter_async_context(opening)
-            there = network.second.anvil
-            announce(f"chain {there.chain_id} (anvil) on {there.rpc_url}, with the same operator tables")
-            stack.callback(asyncio.create_task(keep_mining(there)).cancel)
+            destination = network.second.anvil
+            announce(
+                f"chain {destination.chain_id} (anvil) on {destination.rpc_url}, with the same operator tables"
+            )
+            stack.callback(asyncio.create_task(keep_mining(destination)).cancel)
         mining = asyncio.create_task(keep_mining(anvil))
         stack.callback(mining.cancel)
         stack.push_async_callback(_stop, network)
-        for one, keys in zip(plan.operators, people, strict=True):
-            network.agents.append(_agent(network, plan, one, keys))
+        for operator, keys in zip(plan.operators, operator_secrets, strict=True):
+            network.agents.append(_build_agent(network, plan, operator, keys))
         for number, account in enumerate(aggregators):
-            network.aggregators.append(_aggregator(network, plan, number, account))
+            network.aggregators.append(_build_aggregator(network, plan, number, account))
         if prepare is not None:
             await prepare(network)
         async with asyncio.TaskGroup() as group:
             for node in (*network.aggregators, *network.agents):
                 group.create_task(_start(node, announce))
-        # A new journal covers nothing that began in the same second in which its agent started, so wait for the next.
+        # A new journal does not permit signing for phases that began in the second when the agent started, so advance
+        # the clock.
         await anvil.increase_time(1)
         if plan.block_s is not None:
             mining.cancel()
             await stack.enter_async_context(anvil.mining_every(plan.block_s))
-        own = NodeFolder(folder, folder)
-        own.write_settings(network.network_file.name, _network_settings(network, own))
+        root_folder = NodeFolder(folder, folder)
+        root_folder.write_settings(network.network_file.name, _network_settings(network, root_folder))
         yield network
 
 
-async def _bus(
-    plan: NetworkPlan, folder: Path, people: Sequence[OperatorSecrets], aggregators: Sequence[Address]
+async def _bus_server(
+    plan: NetworkPlan,
+    folder: Path,
+    operator_secrets: Sequence[OperatorSecrets],
+    aggregators: Sequence[Address],
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    return secured_server(folder, plan.bus_port or await free_port(), _sets_by_operator(people), aggregators)
+    return secured_server(
+        folder, plan.bus_port or await free_port(), _sets_by_operator(operator_secrets), aggregators
+    )
 
 
-def _sets_by_operator(people: Sequence[OperatorSecrets]) -> dict[Address, tuple[OperatorSetId, ...]]:
-    return {keys.account.address: tuple(map(identified, keys.stakes)) for keys in people}
+def _sets_by_operator(
+    operator_secrets: Sequence[OperatorSecrets],
+) -> dict[Address, tuple[OperatorSetId, ...]]:
+    return {keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets}
 
 
 async def _start(node: LocalNode, announce: Callable[[str], None]) -> None:
@@ -244,25 +267,27 @@ async def _stop(network: LocalNetwork) -> None:
             group.create_task(node.process.stop(at_once=True))
 
 
-def _agent(network: LocalNetwork, whole: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets) -> LocalNode:
+def _build_agent(
+    network: LocalNetwork, network_plan: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets
+) -> LocalNode:
     folder = NodeFolder.make(network.folder, plan.name)
     settings = {
         "chain": _chain_settings(network),
         "bus": bus_settings(network.nats, agent_consumer(keys.account.address)),
-        "journal": str(folder.found_in / "journal.sqlite"),
+        "journal": str(folder.node_path / "journal.sqlite"),
         "workflows": list(plan.workflows),
-        "reload": whole.reload,
+        "reload": network_plan.reload,
         "environment": dict(plan.environment),
     } | keys.write(folder, network.deployment)
-    settings |= _tracing(whole, plan.name)
+    settings |= _tracing_settings(network_plan, plan.name)
     if plan.performer is not None:
         settings["performer"] = dict(plan.performer)
     if network.second is not None:
-        settings["chains"] = [network.second.watched()]
-    return LocalNode(plan.name, keys.account, _process(folder, plan.name, "agent", settings))
+        settings["chains"] = [network.second.agent_settings()]
+    return LocalNode(plan.name, keys.account, _build_node_process(folder, plan.name, "agent", settings))
 
 
-def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: Account) -> LocalNode:
+def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: Account) -> LocalNode:
     name = f"aggregator-{number + 1}"
     folder = NodeFolder.make(network.folder, name)
     settings = {
@@ -272,36 +297,36 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
         "api": {"port": plan.api_port if number == 0 else 0},
         "console": {"names": {str(node.account.address): node.name for node in network.agents}},
         "pace": dict(plan.pace),
-        # Local ether is worth nothing, and a day's tests may come from any account.
+        # Local ether has no value, so do not limit spending on executions that third parties start.
         "strangers_ether_per_day": None,
         "feeds_of": [str(network.deployment.admin.address)],
         "judge": str(network.deployment.judge),
-    } | _tracing(plan, name)
+    } | _tracing_settings(plan, name)
     if network.second is not None:
         settings["chains"] = [network.second.settings()]
     if plan.tasks:
-        avss = {network.deployment.identified(which).avs for which in plan.tasks}
+        avss = {network.deployment.operator_set_id(operator_set).avs for operator_set in plan.tasks}
         settings["tasks"] = {"avss": [str(avs) for avs in sorted(avss)]}
-    return LocalNode(name, account, _process(folder, name, "aggregator", settings))
+    return LocalNode(name, account, _build_node_process(folder, name, "aggregator", settings))
 
 
-def _tracing(plan: NetworkPlan, name: str) -> dict[str, Any]:
-    """Each node's traces have its own name."""
+def _tracing_settings(plan: NetworkPlan, name: str) -> dict[str, Any]:
+    """Return a node's tracing settings, with the node's name as the service name."""
     return {} if plan.collector is None else {"tracing": {"endpoint": plan.collector, "service_name": name}}
 
 
-def _process(folder: NodeFolder, name: str, noun: str, settings: dict[str, Any]) -> NodeProcess:
+def _build_node_process(folder: NodeFolder, name: str, command: str, settings: dict[str, Any]) -> NodeProcess:
     config = folder.write_settings("config.yaml", settings)
-    return NodeProcess(name, (noun, "run", "--config", str(config)), folder.written_in / "log.jsonl")
+    return NodeProcess(name, (command, "run", "--config", str(config)), folder.local_path / "log.jsonl")
 
 
 def _network_settings(network: LocalNetwork, folder: NodeFolder) -> dict[str, Any]:
     return {
         "chain": _chain_settings(network),
         "key": {"file": folder.write_secret("user.key", network.deployment.admin.secret.hex())},
-        "aggregators": [f"http://127.0.0.1:{node.process.announced}" for node in network.aggregators],
+        "aggregators": [f"http://127.0.0.1:{node.process.ready_text}" for node in network.aggregators],
         "chains": [] if network.second is None else [network.second.settings()],
-        "bus": bus_settings(network.nats, COMMANDS),
+        "bus": bus_settings(network.nats, CLI_BUS_USER),
         "judge": str(network.deployment.judge),
         "names": {str(node.account.address): node.name for node in network.agents},
     }

@@ -1,4 +1,4 @@
-"""Starts the nodes of an in-memory network as tasks, and ends them."""
+"""Starts and stops the nodes of an in-memory network as asyncio tasks."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,12 +19,12 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
+from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 POLL_S = 0.01
-PACE = {
+FAST_TIMING_CONFIG = {
     "solicit_s": 0.2,
     "turn_s": 0.2,
     "gather_s": 0.02,
@@ -58,49 +58,53 @@ def start_agent(
     tasks: bool,
 ) -> asyncio.Task[None]:
     """Start an operator's agent, which serves this workflow."""
-    config = agent_settings(_chain(network), sets, api={"port": 0}, tracing=_tracing(network))
-    known = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
-    performer = DirectPerformer({known: workflow})
+    config = agent_settings(
+        _chain_settings(network), sets, api={"port": 0}, tracing=_tracing_settings(network)
+    )
+    workflow_hash = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
+    performer = DirectPerformer({workflow_hash: workflow})
     handlers = Handlers(performer, config.handler_timeout_s)
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
 
-    def came_up(node: agent_node.AgentNode) -> None:
-        network.agent_nodes[node.me.operator] = node
+    def on_ready(node: agent_node.AgentNode) -> None:
+        network.agent_nodes[node.identity.operator] = node
 
     connections = Connections(
         network.chain, bus, signer, handlers, mailbox, initiators=MemoryInitiators(network.chain)
     )
-    return asyncio.create_task(agent_node.run(config, connections, came_up))
+    return asyncio.create_task(agent_node.run(config, connections, on_ready))
 
 
 def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asyncio.Task[None]:
     """Start an aggregator that pays from this account."""
-    names = {str(one): f"operator-{number}" for number, one in enumerate(network.operators, start=1)}
+    names = {
+        str(operator): f"operator-{number}" for number, operator in enumerate(network.operators, start=1)
+    }
     config = aggregator_settings(
-        _chain(network),
+        _chain_settings(network),
         api={"port": 0},
         console={"names": names},
-        pace=PACE,
+        pace=FAST_TIMING_CONFIG,
         tasks={"avss": [str(network.ledger.home.avs)]} if tasks else None,
-        tracing=_tracing(network),
+        tracing=_tracing_settings(network),
     )
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None
-    up = network.aggregator_nodes.append
-    # Without deliveries nobody has to look for them.
+    on_ready = network.aggregator_nodes.append
+    # Skip the delivery extension if the network has no consumer contracts.
     deliveries = MemoryDeliveries(network.chain) if network.ledger.code else None
     contracts = aggregator_node.Contracts(
         mailbox=mailbox, number_of=None if deliveries is None else deliveries.number_of
     )
     extensions = aggregator_extensions(deliveries=deliveries)
     return asyncio.create_task(
-        aggregator_node.run(config, network.chain, bus, account, up, contracts, extensions=extensions)
+        aggregator_node.run(config, network.chain, bus, account, on_ready, contracts, extensions=extensions)
     )
 
 
-async def end_nodes(network: NodeHost) -> None:
-    """End all nodes. Raises what one of them has failed with."""
+async def stop_nodes(network: NodeHost) -> None:
+    """Cancel all node tasks, and re-raise the first exception with which a node failed."""
     tasks = [*network.aggregators, *network.agents]
     for task in tasks:
         task.cancel()
@@ -109,9 +113,9 @@ async def end_nodes(network: NodeHost) -> None:
             raise outcome
 
 
-def _chain(network: NodeHost) -> dict[str, object]:
-    return memory_chain(network.chain.chain_id, network.chain.state_machine, POLL_S)
+def _chain_settings(network: NodeHost) -> dict[str, object]:
+    return memory_chain_settings(network.chain.chain_id, network.chain.state_machine, POLL_S)
 
 
-def _tracing(network: NodeHost) -> dict[str, object] | None:
+def _tracing_settings(network: NodeHost) -> dict[str, object] | None:
     return None if network.collector is None else {"endpoint": network.collector}

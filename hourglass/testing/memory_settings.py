@@ -1,4 +1,4 @@
-"""Settings and stake tables for nodes that get chain, bus and keys from their caller, and read no file."""
+"""Builds settings and operator table rows for in-memory nodes, whose chain, bus and keys are injected by the caller."""
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,10 +12,10 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, StakeWeight
 
-UNUSED = os.devnull
+UNUSED_PATH = os.devnull
 
 
-def memory_chain(
+def memory_chain_settings(
     chain_id: ChainId, state_machine: Address, poll_interval_s: float = 1.0
 ) -> dict[str, object]:
     """The `chain` settings for a chain in memory."""
@@ -29,35 +29,46 @@ def memory_chain(
     }
 
 
-def agent_settings(chain: Mapping[str, object], sets: Iterable[OperatorSetId], **more: object) -> AgentConfig:
-    """An agent's in these operator sets, which serves workflows in this process."""
-    own = {
+def agent_settings(
+    chain: Mapping[str, object], sets: Iterable[OperatorSetId], **overrides: object
+) -> AgentConfig:
+    """Build the settings of an in-process agent in the given operator sets. Keyword arguments override the defaults."""
+    defaults = {
         "chain": chain,
         "bus": {},
-        "operator_key": {"file": UNUSED},
-        "bls_key": {"keystore": UNUSED},
-        "journal": UNUSED,
-        "operator_sets": [{"avs": str(one.avs), "number": one.number} for one in sets],
+        "operator_key": {"file": UNUSED_PATH},
+        "bls_key": {"keystore": UNUSED_PATH},
+        "journal": UNUSED_PATH,
+        "operator_sets": [
+            {"avs": str(operator_set.avs), "number": operator_set.number} for operator_set in sets
+        ],
         "workflows": ["in.process:workflow"],
     }
-    return AgentConfig.model_validate(own | more)
+    return AgentConfig.model_validate(defaults | overrides)
 
 
-def aggregator_settings(chain: Mapping[str, object], **more: object) -> AggregatorConfig:
-    """An aggregator's, without an API unless `more` has one."""
-    own = {"chain": chain, "bus": {}, "key": {"file": UNUSED}, "api": None}
-    return AggregatorConfig.model_validate(own | more)
+def aggregator_settings(chain: Mapping[str, object], **overrides: object) -> AggregatorConfig:
+    """Build the settings of an in-process aggregator. The API is disabled unless `api` is passed."""
+    defaults = {"chain": chain, "bus": {}, "key": {"file": UNUSED_PATH}, "api": None}
+    return AggregatorConfig.model_validate(defaults | overrides)
 
 
-def members_of(
-    which: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
+def operator_table_rows(
+    operator_set: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
 ) -> list[Operator] | list[EcdsaOperator]:
-    """The rows of the operators with stake in the set."""
-    staked = [(own, (StakeWeight(stake),)) for own, stake in zip(keys, stakes, strict=True) if stake]
-    if any(which in own.ecdsa for own, _ in staked):
-        return [EcdsaOperator(own.account.address, own.ecdsa[which].address, weigh) for own, weigh in staked]
-    publics = [own.bls[which].public_key for own, _ in staked]
+    """Return the operator table rows of the operators that have stake in the operator set."""
+    staked = [
+        (operator_keys, (StakeWeight(stake),))
+        for operator_keys, stake in zip(keys, stakes, strict=True)
+        if stake
+    ]
+    if any(operator_set in operator_keys.ecdsa for operator_keys, _ in staked):
+        return [
+            EcdsaOperator(operator_keys.account.address, operator_keys.ecdsa[operator_set].address, weights)
+            for operator_keys, weights in staked
+        ]
+    public_keys = [operator_keys.bls[operator_set].public_key for operator_keys, _ in staked]
     return [
-        Operator(own.account.address, public.g1, public.g2, weigh)
-        for (own, weigh), public in zip(staked, publics, strict=True)
+        Operator(operator_keys.account.address, public.g1, public.g2, weights)
+        for (operator_keys, weights), public in zip(staked, public_keys, strict=True)
     ]

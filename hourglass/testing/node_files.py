@@ -1,4 +1,4 @@
-"""Nodes' keys and settings files on a development chain. The keys protect nothing."""
+"""Generates keys and settings files for nodes on a development chain. The keys are for testing only."""
 
 import secrets
 from collections.abc import Collection, Mapping, Sequence
@@ -14,35 +14,35 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.keystores.bn254 import write_keystore
 from hourglass.secrets.files import write_secret
-from hourglass.testing.deployment import Deployment, OperatorRegistration, SetName
+from hourglass.testing.deployment import Deployment, OperatorRegistration, OperatorSetRef
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId
 
 LIGHT_SCRYPT_N = 2**4
-"""Fast, and insecure."""
+"""A deliberately low scrypt cost, which makes test keystores fast and insecure."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeFolder:
     """The folder where a node's files are written, and the path where the node finds it."""
 
-    written_in: Path
-    found_in: Path
+    local_path: Path
+    node_path: Path
 
     @classmethod
     def make(cls, parent: Path, name: str, found_in: Path | None = None) -> "NodeFolder":
-        """Create it. By default the node finds its files where they are written."""
+        """Create a node's folder. `node_path` is the path as the node sees it, and defaults to the created folder."""
         folder = parent / name
         folder.mkdir(exist_ok=True)
         return cls(folder, found_in or folder)
 
     def write_secret(self, name: str, text: str) -> str:
-        """Write a file that only its owner can read; the node's path to it."""
-        write_secret(self.written_in / name, text)
-        return str(self.found_in / name)
+        """Write a file that only its owner can read, and return the path as the node sees it."""
+        write_secret(self.local_path / name, text)
+        return str(self.node_path / name)
 
     def write_settings(self, name: str, settings: Mapping[str, Any]) -> Path:
         """Write the settings as YAML."""
-        path = self.written_in / name
+        path = self.local_path / name
         path.write_text(yaml.safe_dump(dict(settings), sort_keys=False), "utf-8")
         return path
 
@@ -52,41 +52,48 @@ class OperatorSecrets:
     """All keys of an operator."""
 
     account: Account
-    stakes: Mapping[SetName, int]
-    bls: Mapping[SetName, SecretKey]
-    """One per operator set, since a key can only be registered once."""
-    ecdsa: Mapping[SetName, Account]
-    """One per operator set that signs with ECDSA."""
+    stakes: Mapping[OperatorSetRef, int]
+    bls: Mapping[OperatorSetRef, SecretKey]
+    """One BLS key per operator set, since a key can be registered only once."""
+    ecdsa: Mapping[OperatorSetRef, Account]
+    """One key per operator set that signs with ECDSA."""
 
     @classmethod
-    def generate(cls, stakes: Mapping[SetName, int], ecdsa_sets: Sequence[SetName] = ()) -> "OperatorSecrets":
-        """New keys for these sets."""
+    def generate(
+        cls, stakes: Mapping[OperatorSetRef, int], ecdsa_sets: Sequence[OperatorSetRef] = ()
+    ) -> "OperatorSecrets":
+        """Generate random keys for the operator sets in `stakes`."""
         bls = {
-            which: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
-            for which in stakes
-            if which not in ecdsa_sets
+            operator_set: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
+            for operator_set in stakes
+            if operator_set not in ecdsa_sets
         }
-        return cls(new_account(), stakes, bls, {one: new_account() for one in stakes if one in ecdsa_sets})
+        return cls(
+            new_account(),
+            stakes,
+            bls,
+            {operator_set: new_account() for operator_set in stakes if operator_set in ecdsa_sets},
+        )
 
     @property
     def registration(self) -> OperatorRegistration:
-        """The registration for the contracts."""
-        weights = {which: (stake,) for which, stake in self.stakes.items()}
-        ecdsa_keys = {which: account.address for which, account in self.ecdsa.items()}
+        """The data needed to register this operator on-chain."""
+        weights = {operator_set: (stake,) for operator_set, stake in self.stakes.items()}
+        ecdsa_keys = {operator_set: account.address for operator_set, account in self.ecdsa.items()}
         return OperatorRegistration(self.account.address, self.bls, weights, ecdsa_keys)
 
     def write(self, folder: NodeFolder, deployment: Deployment) -> dict[str, Any]:
-        """Write the keys into files; the agent's settings that name them."""
+        """Write the keys to files, and return the agent settings that refer to those files."""
         password = secrets.token_hex(16)
         password_file = folder.write_secret("password", password)
         sets: list[dict[str, Any]] = []
-        for number, (which, secret) in enumerate(self.bls.items(), start=1):
+        for number, (operator_set, secret) in enumerate(self.bls.items(), start=1):
             keystore = folder.write_secret(f"bls-{number}.json", _keystore(secret, password))
             bls_key = {"keystore": keystore, "password_file": password_file}
-            sets.append(_operator_set(deployment, which) | {"bls_key": bls_key})
-        for number, (which, account) in enumerate(self.ecdsa.items(), start=1):
+            sets.append(_operator_set(deployment, operator_set) | {"bls_key": bls_key})
+        for number, (operator_set, account) in enumerate(self.ecdsa.items(), start=1):
             ecdsa_key = {"file": folder.write_secret(f"ecdsa-{number}.key", account.secret.hex())}
-            sets.append(_operator_set(deployment, which) | {"ecdsa_key": ecdsa_key})
+            sets.append(_operator_set(deployment, operator_set) | {"ecdsa_key": ecdsa_key})
         operator_key = {"file": folder.write_secret("operator.key", self.account.secret.hex())}
         return {"operator_key": operator_key, "operator_sets": sets}
 
@@ -97,8 +104,8 @@ def new_account() -> Account:
     return Account(address_of(secret), secret)
 
 
-def _operator_set(deployment: Deployment, which: SetName) -> dict[str, Any]:
-    avs, number = deployment.identified(which)
+def _operator_set(deployment: Deployment, operator_set: OperatorSetRef) -> dict[str, Any]:
+    avs, number = deployment.operator_set_id(operator_set)
     return {"avs": str(avs), "number": number}
 
 
@@ -110,14 +117,14 @@ def _keystore(secret: SecretKey, password: str) -> str:
 def operator_keys(
     account: Account, sets: Sequence[OperatorSetId], ecdsa_sets: Collection[int]
 ) -> OperatorKeys:
-    """One key per set, since a key can only be registered once."""
+    """Generate one signing key per operator set, since a key can be registered only once."""
     return OperatorKeys(
         account,
-        {one: new_bls_key() for one in sets if one.number not in ecdsa_sets},
-        {one: new_account() for one in sets if one.number in ecdsa_sets},
+        {operator_set: new_bls_key() for operator_set in sets if operator_set.number not in ecdsa_sets},
+        {operator_set: new_account() for operator_set in sets if operator_set.number in ecdsa_sets},
     )
 
 
 def new_bls_key() -> LocalBlsSigner:
-    """A new random key."""
+    """Return a signer with a new random BLS key."""
     return LocalBlsSigner(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)), default_backend())

@@ -1,10 +1,10 @@
-"""A process group that always ends with this process, even by SIGKILL.
+"""A process group that is killed when the current process exits, even after SIGKILL.
 
-Its first member is a shell that reads from a pipe, whose other end only this process holds. When this process ends, the
-system closes the pipe, and the shell kills the whole group. A process that is just being started can't escape: it holds
-a copy of the pipe's end until it is in the group and runs its own program.
+The group leader is a shell that reads from a pipe whose write end only the current process holds. When the current
+process exits, the OS closes the pipe and the shell kills the group. A child that is still starting cannot escape: the
+child holds a copy of the write end until it has joined the group and called exec.
 
-A terminal's Ctrl-C does not reach the group, so that this process can end its children in order.
+A terminal's Ctrl-C does not reach the group, so the current process can shut down its children in order.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 SHELL = "/bin/sh"
-UNTIL_CLOSED = "read -r _; kill -KILL 0"
+WATCHDOG_SCRIPT = "read -r _; kill -KILL 0"
 STOP_TIMEOUT_S = 5.0
 
 
@@ -23,48 +23,50 @@ STOP_TIMEOUT_S = 5.0
 class _Group:
     id: int
     """The id of the group and its shell."""
-    held: int
-    """The pipe's end that keeps the group alive."""
+    write_fd: int
+    """The write end of the pipe. Closing this descriptor kills the group."""
 
     @classmethod
     def start(cls) -> "_Group":
-        read, held = os.pipe()
+        read, write_fd = os.pipe()
         try:
             actions = [(os.POSIX_SPAWN_DUP2, read, 0)]
-            command = [SHELL, "-c", UNTIL_CLOSED]
-            return cls(os.posix_spawn(SHELL, command, os.environ, file_actions=actions, setpgroup=0), held)
+            command = [SHELL, "-c", WATCHDOG_SCRIPT]
+            return cls(
+                os.posix_spawn(SHELL, command, os.environ, file_actions=actions, setpgroup=0), write_fd
+            )
         except BaseException:
-            os.close(held)
+            os.close(write_fd)
             raise
         finally:
             os.close(read)
 
     def has_ended(self) -> bool:
-        """True only once, as the system then forgets the process."""
+        """Return True if the group's shell has exited. This reaps the shell, so do not call again after True."""
         return os.waitpid(self.id, os.WNOHANG) != (0, 0)
 
     def end(self) -> None:
-        os.close(self.held)
+        os.close(self.write_fd)
         os.waitpid(self.id, 0)
 
 
 _GROUPS: list[_Group] = []
 """This process's group, if one was needed."""
-_ONE_AT_A_TIME = threading.Lock()
+_LOCK = threading.Lock()
 
 
-def group_of_this_process() -> int:
-    """The id of the group, to start processes with `process_group=group_of_this_process()`. Raises OSError."""
-    with _ONE_AT_A_TIME:
+def child_process_group() -> int:
+    """Return the ID of the group for child processes, to pass as `process_group=`. Raises OSError on failure."""
+    with _LOCK:
         if _GROUPS and _GROUPS[-1].has_ended():
-            os.close(_GROUPS.pop().held)
+            os.close(_GROUPS.pop().write_fd)
         if not _GROUPS:
             _GROUPS.append(_Group.start())
         return _GROUPS[-1].id
 
 
-async def end_process(process: asyncio.subprocess.Process) -> None:
-    """SIGTERM, then SIGKILL after a time limit."""
+async def stop_process(process: asyncio.subprocess.Process) -> None:
+    """Stop a process with SIGTERM, and send SIGKILL if it does not exit in time."""
     if process.returncode is None:
         with suppress(ProcessLookupError):
             process.terminate()
@@ -76,19 +78,17 @@ async def end_process(process: asyncio.subprocess.Process) -> None:
             await process.wait()
 
 
-def _end() -> None:
+def _kill_groups() -> None:
     while _GROUPS:
         _GROUPS.pop().end()
 
 
-def _let_go() -> None:
-    """Called in forked processes, which may live longer than this one."""
+def _release_after_fork() -> None:
+    """Close the inherited pipe in a forked child, which could otherwise keep the group alive after the parent exits."""
     while _GROUPS:
-        os.close(_GROUPS.pop().held)
-    _ONE_AT_A_TIME.release()
+        os.close(_GROUPS.pop().write_fd)
+    _LOCK.release()
 
 
-atexit.register(_end)
-os.register_at_fork(
-    before=_ONE_AT_A_TIME.acquire, after_in_parent=_ONE_AT_A_TIME.release, after_in_child=_let_go
-)
+atexit.register(_kill_groups)
+os.register_at_fork(before=_LOCK.acquire, after_in_parent=_LOCK.release, after_in_child=_release_after_fork)

@@ -1,9 +1,10 @@
-"""A network for nodes that are started one by one, on other hosts, in containers or on this machine: its contracts on a
-development chain, and each node's files in a folder of its own, as they belong into the /etc/hourglass of its host.
+"""Prepares a test network whose nodes are started separately: on other hosts, in containers or on this machine.
 
-    user/ …                network.yaml: what the `hourglass` command needs
-    operator-1/ …          agent.yaml, its keys, and its way onto the bus; state/ is for its journal
-    aggregator-1/ …        aggregator.yaml, the same
+The contracts are deployed to a development chain. Each node gets a folder to install as /etc/hourglass on its host.
+
+    user/                  network.yaml for the `hourglass` command
+    operator-1/            agent.yaml, keys, bus credentials, and state/ for the journal
+    aggregator-1/          aggregator.yaml, key and bus credentials
     bus/servers/<name>/    a NATS server's settings, certificate and users
 """
 
@@ -23,60 +24,60 @@ from hourglass.bus.server_files import SEED
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.chain.calls import Account
-from hourglass.testing.deployment import Deployment, SetName, deploy_local, identified
+from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer, aggregator_consumer
 
-INSTALLED_IN = Path("/etc/hourglass")
-SERVERS_IN = Path("/etc/nats")
-STATE_IN = Path("/var/lib/hourglass")
+NODE_CONFIG_DIR = Path("/etc/hourglass")
+NATS_CONFIG_DIR = Path("/etc/nats")
+NODE_STATE_DIR = Path("/var/lib/hourglass")
 BUS = "bus"
 API_PORT = 9000
-"""The port on which the images listen. On one machine aggregators have this and the next ones."""
+"""The API port of the container images. On a single machine, aggregators use consecutive ports starting here."""
 AGENTS_PORT = 9100
 """The port of the first agent's API on one machine."""
 OBSERVER = "observer-console"
 
 
 @dataclass(frozen=True, slots=True)
-class WrittenPlan:
-    """The network to write."""
+class RemoteNetworkPlan:
+    """The configuration from which `write_network` generates a network's files."""
 
     stakes: tuple[int, ...]
     """The stakes of operator-1, operator-2, …, the same in every operator set."""
     aggregators: int
     workflows: tuple[str, ...]
-    """The workflows, as the agents find them."""
-    operator_sets: tuple[SetName, ...]
+    """The workflow references for the agents' `workflows` setting."""
+    operator_sets: tuple[OperatorSetRef, ...]
     rpc_url: str
-    """The chain's URL, as the nodes reach it."""
+    """The chain's RPC URL as seen from the nodes."""
     bus: tuple[Server, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
     """The handlers' environment; {name} becomes the operator's name."""
     leaves: Mapping[Server, tuple[str, ...]] = field(default_factory=dict)
-    """Sites with their own server, and the names of their operators."""
+    """NATS leaf servers, each with the names of the operators that connect through it."""
     console_token: str | None = None
-    """The access token of the aggregators' web consoles. Without one other hosts can't open them."""
+    """The access token of the aggregators' web consoles. Without a token, other hosts cannot open the consoles."""
     on_one_machine: bool = False
-    """All nodes run on this machine, and find their files where they are written."""
+    """Whether all nodes run on this machine and read their files from the output folder."""
 
 
 @dataclass(frozen=True, slots=True)
-class WrittenNetwork:
-    """The written network."""
+class RemoteNetwork:
+    """The folder, contracts and node accounts that `write_network` created."""
 
     folder: Path
     deployment: Deployment
     operators: Mapping[str, Address]
-    """The nodes' accounts, by the nodes' names."""
+    """The operators' addresses, by node name."""
     aggregators: Mapping[str, Address]
-    """The nodes' accounts, by the nodes' names."""
+    """The aggregators' addresses, by node name."""
 
 
-async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path) -> WrittenNetwork:
+async def write_network(plan: RemoteNetworkPlan, chain: DevelopmentChain, folder: Path) -> RemoteNetwork:
     """Create keys, deploy the contracts, and write every node's files.
 
     Raises ChainError(TRANSACTION_REVERTED) with the failed step.
@@ -86,7 +87,7 @@ async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path
         for number, stake in enumerate(plan.stakes, start=1)
     }
     aggregators = {f"aggregator-{number}": new_account() for number in range(1, plan.aggregators + 1)}
-    network = WrittenNetwork(
+    network = RemoteNetwork(
         folder,
         await deploy_local(
             chain,
@@ -106,40 +107,47 @@ async def write_network(plan: WrittenPlan, chain: DevelopmentChain, folder: Path
     return network
 
 
-def _write_bus(plan: WrittenPlan, network: WrittenNetwork) -> None:
-    sets = tuple(map(identified, plan.operator_sets))
+def _write_bus(plan: RemoteNetworkPlan, network: RemoteNetwork) -> None:
+    sets = tuple(map(local_operator_set_id, plan.operator_sets))
     plans: dict[str, Access] = {OBSERVER: observer_access(network.deployment.admin.address)}
-    plans |= {agent_consumer(one): agent_access(one, sets) for one in network.operators.values()}
-    plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in network.aggregators.values()}
-    members = [BusMember(name, one) for name, one in plans.items()]
+    plans |= {
+        agent_consumer(operator): agent_access(operator, sets) for operator in network.operators.values()
+    }
+    plans |= {
+        aggregator_consumer(aggregator): aggregator_access(aggregator, sets)
+        for aggregator in network.aggregators.values()
+    }
+    members = [BusMember(name, access) for name, access in plans.items()]
     leaves = tuple(
-        Leaf(server, tuple(agent_consumer(network.operators[name]) for name in behind))
-        for server, behind in plan.leaves.items()
+        Leaf(server, tuple(agent_consumer(network.operators[name]) for name in operator_names))
+        for server, operator_names in plan.leaves.items()
     )
-    elsewhere = {} if plan.on_one_machine else {"nodes_in": INSTALLED_IN, "servers_in": SERVERS_IN}
-    place = Topology(plan.bus, leaves, **elsewhere)
-    write_bus(network.folder / BUS, members, place, datetime.now(UTC))
+    install_paths = (
+        {} if plan.on_one_machine else {"nodes_in": NODE_CONFIG_DIR, "servers_in": NATS_CONFIG_DIR}
+    )
+    topology = Topology(plan.bus, leaves, **install_paths)
+    write_bus(network.folder / BUS, members, topology, datetime.now(UTC))
 
 
 @dataclass(frozen=True, slots=True)
 class _Writer:
     """Writes the nodes' folders."""
 
-    plan: WrittenPlan
-    network: WrittenNetwork
+    plan: RemoteNetworkPlan
+    network: RemoteNetwork
     chain: Mapping[str, Any]
-    """The `chain` settings of all."""
+    """The `chain` settings that all nodes share."""
 
     def write_operator(self, name: str, keys: OperatorSecrets) -> None:
         """Write an agent's folder, with a writable folder for its journal."""
         node = self._folder(name)
-        state = node.written_in / "state"
+        state = node.local_path / "state"
         state.mkdir(exist_ok=True)
         environment = {key: value.replace("{name}", name) for key, value in self.plan.environment.items()}
         settings = {
             "chain": self.chain,
             "bus": self._bus(node, agent_consumer(keys.account.address)),
-            "journal": str((state if self.plan.on_one_machine else STATE_IN) / "journal.sqlite"),
+            "journal": str((state if self.plan.on_one_machine else NODE_STATE_DIR) / "journal.sqlite"),
             "workflows": list(self.plan.workflows),
             "environment": environment,
         }
@@ -183,23 +191,25 @@ class _Writer:
         node.write_settings("network.yaml", settings)
 
     def _folder(self, name: str) -> NodeFolder:
-        found_in = None if self.plan.on_one_machine else INSTALLED_IN
+        found_in = None if self.plan.on_one_machine else NODE_CONFIG_DIR
         return NodeFolder.make(self.network.folder, name, found_in)
 
     def _api(self, first_port: int, nodes: Iterable[str], name: str) -> dict[str, Any]:
-        """A port of its own for each node of a machine."""
+        """Return API settings with a distinct port per node if all nodes share a machine, and no settings otherwise."""
         return {"api": {"port": first_port + list(nodes).index(name)}} if self.plan.on_one_machine else {}
 
     def _bus(self, node: NodeFolder, name: str) -> dict[str, Any]:
-        """Write the node's bus credentials into its folder, unless it finds them where they are; its `bus` settings."""
+        """Return a node's `bus` settings. For a node on another host, also move the bus credentials into the node's
+        folder.
+        """
         written = self.network.folder / BUS / "nodes" / name
         for file in () if self.plan.on_one_machine else (SEED, AUTHORITY):
-            shutil.move(written / file, node.written_in / file)
+            shutil.move(written / file, node.local_path / file)
         settings: dict[str, Any] = yaml.safe_load((written / SETTINGS).read_text("utf-8"))["bus"]
         return settings
 
 
-def give_to(folder: Path, owner: int) -> None:
-    """Make this user, who runs the nodes, the owner of the folder and its files."""
+def chown_recursively(folder: Path, owner: int) -> None:
+    """Recursively change the folder's owner and group to the ID under which the nodes run."""
     for path in (folder, *folder.rglob("*")):
         os.chown(path, owner, owner)

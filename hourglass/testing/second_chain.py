@@ -1,4 +1,6 @@
-"""A second local chain, with the operator tables of the first: as EigenLayer brings the same tables to every chain."""
+"""Starts a local destination chain with a copy of the source chain's operator tables, mimicking EigenLayer's table
+transport.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -7,7 +9,7 @@ from typing import Any
 
 from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import Deployment, DeploymentScript, SetName
+from hourglass.testing.deployment import Deployment, DeploymentScript, OperatorSetRef
 from hourglass.workflow.identifiers import Address
 
 THRESHOLD = 6_667
@@ -16,48 +18,49 @@ THRESHOLD = 6_667
 
 @dataclass(frozen=True, slots=True)
 class SecondChain:
-    """The chain, and what connects it with the first."""
+    """A local destination chain and the contracts that carry cross-chain reports to it."""
 
     anvil: Anvil
     reports: Address
-    """`Reports`, on the first chain."""
+    """The address of the `Reports` contract on the source chain."""
     deliveries: Address
-    """`RemoteDeliveries`, on this one."""
+    """The address of the `RemoteDeliveries` contract on the destination chain."""
 
     def settings(self) -> dict[str, Any]:
-        """How aggregators and commands reach it."""
-        named = OtherChainConfig(
+        """Return the `chains` entry with which aggregators and CLI commands connect to the destination chain."""
+        config = OtherChainConfig(
             chain_id=self.anvil.chain_id,
             rpc_url=self.anvil.rpc_url,
             deliveries=str(self.deliveries),
             # Local ether is worth nothing.
             budget_ether_per_day=100.0,
         )
-        return named.model_dump(mode="json", exclude_defaults=True)
+        return config.model_dump(mode="json", exclude_defaults=True)
 
-    def watched(self) -> dict[str, Any]:
-        """How agents do, which pay nothing."""
-        named = self.settings()
-        return {name: value for name, value in named.items() if name in WatchedChainConfig.model_fields}
+    def agent_settings(self) -> dict[str, Any]:
+        """Return the `chains` entry for agents, which only read the destination chain and need no budget."""
+        config = self.settings()
+        return {name: value for name, value in config.items() if name in WatchedChainConfig.model_fields}
 
 
 @asynccontextmanager
 async def second_chain(
-    first: Anvil, deployment: Deployment, operator_set: SetName, is_ecdsa: bool
+    first: Anvil, deployment: Deployment, operator_set: OperatorSetRef, is_ecdsa: bool
 ) -> AsyncIterator[SecondChain]:
-    """Start it, with all that the first one holds now, and deploy what brings results there.
+    """Start a destination chain from a copy of the source chain's state, and deploy the cross-chain contracts.
 
-    Contracts that are on both have the same address. `operator_set`: whose signatures count on the second chain.
+    Copied contracts have the same address on both chains. The destination chain accepts reports signed by
+    `operator_set`.
     """
-    script = await DeploymentScript.by(first, deployment.admin)
+    script = await DeploymentScript.for_account(first, deployment.admin)
     reports = script.deploy("Reports", str(deployment.state_machine), str(deployment.deliveries))
     await script.run()
     async with Anvil.start(chain_id=first.chain_id + 1) as anvil:
         await anvil.request("anvil_loadState", await first.request("anvil_dumpState"))
-        avs, number = deployment.identified(operator_set)
+        avs, number = deployment.operator_set_id(operator_set)
         verifier = deployment.ecdsa_table if is_ecdsa else deployment.operator_table
-        believed = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD
-        script = await DeploymentScript.by(anvil, deployment.admin)
-        deliveries = script.deploy("RemoteDeliveries", first.chain_id, str(reports), *believed)
+        verifier_arguments = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD
+        script = await DeploymentScript.for_account(anvil, deployment.admin)
+        deliveries = script.deploy("RemoteDeliveries", first.chain_id, str(reports), *verifier_arguments)
         await script.run()
         yield SecondChain(anvil, reports, deliveries)

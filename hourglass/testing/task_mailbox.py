@@ -16,16 +16,16 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, O
 MAILBOX = "TaskMailbox"
 TWO_THIRDS = BasisPoints(6_667)
 NONE, STAKE_PROPORTION_THRESHOLD = 0, 1
-"""`ConsensusType`."""
+"""Values of the TaskMailbox's `ConsensusType` enum."""
 
 
 @dataclass(frozen=True, slots=True)
 class TaskTerms:
-    """The terms of an operator set's tasks."""
+    """The TaskMailbox configuration of an operator set."""
 
     sla_s: int = 120
     threshold: BasisPoints | None = TWO_THIRDS
-    """The required share of stake. None: any valid certificate."""
+    """The share of stake that must sign. None accepts any valid certificate."""
     curve: CurveType = CurveType.BN254
     fee: int = 0
     """The price of a task, in units of the fee token."""
@@ -45,19 +45,24 @@ class TaskTerms:
 async def deploy_mailbox(
     chain: DevelopmentChain, deployment: Deployment, terms: dict[OperatorSetId, TaskTerms]
 ) -> Address:
-    """Deploy a mailbox for the deployment's operator tables with these operator sets; its address.
+    """Deploy a TaskMailbox, configure the given operator sets, and return the contract's address.
 
-    Raises ChainError(TRANSACTION_REVERTED) with the failed step.
+    Raises ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
-    script = await DeploymentScript.by(chain, deployment.admin)
+    script = await DeploymentScript.for_account(chain, deployment.admin)
     mailbox = script.deploy(MAILBOX, str(deployment.operator_table), str(deployment.ecdsa_table))
     admin = str(deployment.admin.address)
     script.call(MAILBOX, mailbox, SETUP_GAS, "initialize", admin, 0, admin)
-    for operator_set, one in terms.items():
-        hook = script.deploy("FlatFeeHook", one.fee)
-        which = (str(operator_set.avs), operator_set.number)
+    for operator_set, task_terms in terms.items():
+        hook = script.deploy("FlatFeeHook", task_terms.fee)
+        set_struct = (str(operator_set.avs), operator_set.number)
         script.call(
-            MAILBOX, mailbox, SETUP_GAS, "setExecutorOperatorSetTaskConfig", which, one.as_tuple(hook)
+            MAILBOX,
+            mailbox,
+            SETUP_GAS,
+            "setExecutorOperatorSetTaskConfig",
+            set_struct,
+            task_terms.as_tuple(hook),
         )
     await script.run()
     return mailbox
@@ -70,9 +75,11 @@ async def create_task(
     payload: bytes,
     refund_collector: Address = ZERO_ADDRESS,
 ) -> TaskHash:
-    """Create a task from the sender's account; its hash. Raises RevertedError if the mailbox refuses."""
-    which = (str(operator_set.avs), operator_set.number)
-    data = load_contract(MAILBOX).call("createTask", (str(refund_collector), which, payload))
+    """Create a task from the sender's account and return the task hash. Raises RevertedError if the TaskMailbox
+    reverts.
+    """
+    set_struct = (str(operator_set.avs), operator_set.number)
+    data = load_contract(MAILBOX).call("createTask", (str(refund_collector), set_struct, payload))
     receipt = await sender.send(CallContract(mailbox.address, data))
     (created,) = (
         logged.event

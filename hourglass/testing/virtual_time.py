@@ -1,12 +1,12 @@
-"""An event loop on virtual time: waiting takes no real time, and a seed decides the order of tasks.
+"""Deterministic asyncio event loop with virtual time: sleeping takes no real time, and a seed determines task order.
 
-`loop.time()`, `asyncio.sleep`, `asyncio.timeout` and `call_later` use the loop's own time, so no clock parameter is
-needed. The time jumps to the next timer as soon as nothing else is ready. Ready callbacks run in an order drawn from
-the seed, since programs must not rely on asyncio's. Threads (`asyncio.to_thread`) run inside the loop, with a random
-delay from the seed, so that runs can be repeated.
+`loop.time()`, `asyncio.sleep`, `asyncio.timeout` and `call_later` all use the loop's clock, so code under test needs no
+clock parameter. The clock jumps to the next timer when no callback is ready. Ready callbacks are shuffled by the seed,
+since programs must not rely on asyncio's order. Work passed to `asyncio.to_thread` runs on the loop's thread after a
+seeded delay, which keeps runs reproducible.
 
-Sockets, subprocesses and signals are not available. Waiting for one raises `DeadlockError`, as nothing is ready and no
-timer is set. So does a task that never waits.
+Sockets, subprocesses and signals are not supported. The loop raises `DeadlockError` if nothing is ready and no timer is
+set, or if a task spins without letting time advance.
 """
 
 import asyncio
@@ -21,16 +21,19 @@ from typing import Any, TypeVar, TypeVarTuple, Unpack
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-THREAD_S = 0.002
-"""The longest delay of work that would run in a thread."""
+MAX_THREAD_DELAY_S = 0.002
+"""The maximum simulated delay of work that would normally run in a thread."""
 
 
-MAX_TURNS = 100_000
-"""The most loop iterations at one moment: a thousand times as many as in a busy network."""
+MAX_ITERATIONS_PER_INSTANT = 100_000
+"""The maximum number of loop iterations without the clock advancing. A busy network needs about a thousandth of this.
+"""
 
 
 class DeadlockError(RuntimeError):
-    """No more progress is possible: every task waits for ever, or one never lets time pass."""
+    """The simulation cannot progress: either every task is blocked forever, or a task spins without letting time
+    advance.
+    """
 
 
 class SimulatedTask(asyncio.Task[T]):
@@ -51,10 +54,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self._now = 0.0
         self._random = Random(seed)
         self._task_numbers = count()
-        self._turns = 0
+        self._iterations = 0
         """Iterations since time last advanced."""
-        super().__init__(_NoSelector(self))
-        self._run_nothing_early()
+        super().__init__(_VirtualTimeSelector(self))
+        self._minimize_clock_resolution()
         self.set_task_factory(self._make_task)
 
     def time(self) -> float:
@@ -66,31 +69,33 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     ) -> asyncio.Future[T]:
         """Runs the function in this thread, a moment later."""
         future: asyncio.Future[T] = self.create_future()
-        self.call_later(self._random.uniform(0.0, THREAD_S), _fulfil, future, func, args)
+        self.call_later(self._random.uniform(0.0, MAX_THREAD_DELAY_S), _run_and_resolve, future, func, args)
         return future
 
     def jump(self, timeout_s: float | None) -> None:
-        """Jump to the next timer, as nothing is ready."""
+        """Advance the clock to the next timer. Called when no callback is ready."""
         if timeout_s is None:
             raise DeadlockError("Nothing is ready, and no timer is set.")
-        self._turns = 0
+        self._iterations = 0
         timers = self._scheduled  # type: ignore[attr-defined]
         # Use the timer's exact time: adding differences would drift, and end a sleep too early.
         self._now = timers[0].when() if timers else self._now + timeout_s
-        self._run_nothing_early()
+        self._minimize_clock_resolution()
 
-    def _run_nothing_early(self) -> None:
-        # asyncio runs timers within the clock's resolution at once. Two that wait for the same moment could otherwise
-        # loop just before it.
+    def _minimize_clock_resolution(self) -> None:
+        # asyncio fires a timer early if it is within the clock's resolution. Minimize the resolution, or two tasks that
+        # wait for the same instant could spin just before it.
         self._clock_resolution = ulp(self._now)
 
     def _run_once(self) -> None:
-        self._turns += 1
-        if self._turns > MAX_TURNS:
-            self._turns = 0
-            raise DeadlockError(f"A task never waits, at {self._now:.3f} s.")
-        # asyncio runs ready callbacks in order, on which programs must not rely.
-        ready = self._ready  # type: ignore[attr-defined]
+        self._iterations += 1
+        if self._iterations > MAX_ITERATIONS_PER_INSTANT:
+            self._iterations = 0
+            raise DeadlockError(
+                f"A task is spinning without letting virtual time advance, at {self._now:.3f} s."
+            )
+        # Shuffle the ready callbacks, since programs must not rely on asyncio's FIFO order.
+        ready = self._executable_transactions  # type: ignore[attr-defined]
         if len(ready) > 1:
             shuffled = list(ready)
             self._random.shuffle(shuffled)
@@ -108,8 +113,8 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return SimulatedTask(next(self._task_numbers), work, loop=loop, context=context, **options)
 
 
-def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
-    """A thread can't be cancelled: its work is done even if nobody waits for the result."""
+def _run_and_resolve(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
+    """Run the function and resolve the future. Like a thread, the function runs even if the future is cancelled."""
     try:
         outcome = func(*args)
     except Exception as error:
@@ -120,8 +125,8 @@ def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tu
             future.set_result(outcome)
 
 
-class _NoSelector(selectors.SelectSelector):
-    """Watches only what the loop itself needs, and makes the loop jump instead of wait."""
+class _VirtualTimeSelector(selectors.SelectSelector):
+    """Selector that advances the virtual clock instead of blocking, and never reports I/O."""
 
     def __init__(self, loop: VirtualTimeLoop) -> None:
         super().__init__()
@@ -134,9 +139,9 @@ class _NoSelector(selectors.SelectSelector):
 
 
 def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
-    """Run to the end on virtual time, like `asyncio.run`. The seed decides every order.
+    """Run `main` to completion on virtual time, like `asyncio.run`. The seed determines the scheduling order.
 
-    Raises DeadlockError, and anything that `main` raises.
+    Raises DeadlockError if the simulation cannot progress, and propagates exceptions from `main`.
     """
     loop = VirtualTimeLoop(seed)
     try:
@@ -144,7 +149,7 @@ def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
         return loop.run_until_complete(_awaited(main))
     finally:
         try:
-            _cancel_rest(loop)
+            _cancel_remaining_tasks(loop)
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
             asyncio.set_event_loop(None)
@@ -155,9 +160,9 @@ async def _awaited(main: Callable[[], Awaitable[T]]) -> T:
     return await main()
 
 
-def _cancel_rest(loop: VirtualTimeLoop) -> None:
-    rest = asyncio.all_tasks(loop)
-    for task in rest:
+def _cancel_remaining_tasks(loop: VirtualTimeLoop) -> None:
+    remaining = asyncio.all_tasks(loop)
+    for task in remaining:
         task.cancel()
-    if rest:
-        loop.run_until_complete(asyncio.gather(*rest, return_exceptions=True))
+    if remaining:
+        loop.run_until_complete(asyncio.gather(*remaining, return_exceptions=True))

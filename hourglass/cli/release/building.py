@@ -8,7 +8,7 @@ from typing import Any
 
 import typer
 
-from hourglass.cli.common.output import Format, complain, show, show_one
+from hourglass.cli.common.output import Format, print_error, show, show_record
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.project.settings import load_project
 from hourglass.releases.build import build_bundle
@@ -63,9 +63,9 @@ def show_bundle(bundle: Bundle, output: Format) -> None:
             "secrets": ", ".join(manifest.secrets) or "none",
             "dependencies": ", ".join(map(str, manifest.dependencies)) or "none",
         }
-        show_one(output, fields)
+        show_record(output, fields)
     if paths := [path for path, data in bundle.files.items() if b"\r\n" in data and b"\0" not in data]:
-        complain(
+        print_error(
             f"CRLF line endings in {', '.join(paths[:5])} are bundled unchanged. If Git converted them, other "
             "checkouts build another digest: add `* -text` to .gitattributes, and check the files out again.",
             label="Warning:",

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import typer
 
-from hourglass.cli.common.output import Format, say
+from hourglass.cli.common.output import Format, print_wrapped
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.project.settings import load_project, require_project
 from hourglass.cli.release.building import build_project, bundle_fields
@@ -29,13 +29,13 @@ def verify_project(digest: str, bundle_file: Path | None, output: Format) -> boo
         outcome = {"matches": matches, "expected": f"0x{expected.hex()}", "diff": diff}
         typer.echo(json.dumps(outcome | bundle_fields(built), indent=2))
     elif matches:
-        say(f"✓ The source builds 0x{expected.hex()}.")
+        print_wrapped(f"✓ The source builds 0x{expected.hex()}.")
     else:
         if diff is not None:
             typer.echo(f"Changes from the source to the published bundle:\n\n{diff}\n")
-        say(f"✗ The source builds 0x{built.digest.hex()}, not 0x{expected.hex()}.")
+        print_wrapped(f"✗ The source builds 0x{built.digest.hex()}, not 0x{expected.hex()}.")
         if diff is None:
-            say(
+            print_wrapped(
                 "Check out the published commit without untracked files, or pass --bundle to see the differences."
             )
     return matches

@@ -1,7 +1,7 @@
-"""Measures how many blocks, and how much gas, a workflow of several phases takes where blocks are slow.
+"""Measures how many blocks and how much gas a multi-phase workflow takes on a chain with slow blocks.
 
-Two workflows take turns on one local network. They differ in one line: the code of one reads the deadline, so that each
-phase waits until the chain has started it.
+Two workflows run alternately on one local network. They differ in a single line: the second workflow's handlers read
+the deadline, which prevents speculative execution, so each phase waits until it has started on chain.
 """
 
 import asyncio
@@ -10,13 +10,13 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import network_serving, until_over
+from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
-TOGETHER, APART = "together", "apart"
-ROWS = {TOGETHER: "nothing but results", APART: "the deadline, too"}
-FIRST = """\
+SPECULATIVE_WORKFLOW, SEQUENTIAL_WORKFLOW = "together", "apart"
+ROW_LABELS = {SPECULATIVE_WORKFLOW: "nothing but results", SEQUENTIAL_WORKFLOW: "the deadline, too"}
+FIRST_PHASE_TEMPLATE = """\
 from hourglass import Context, Workflow
 
 {name} = Workflow("{name}")
@@ -26,50 +26,53 @@ from hourglass import Context, Workflow
 async def phase_0(ctx: Context) -> int:
     return len(ctx.payload)
 """
-NEXT = """
+NEXT_PHASE_TEMPLATE = """
 
 @{name}.immediate(after=[phase_{before}], operator_set=1, threshold="66.67%", timeout=600)
 async def phase_{number}(ctx: Context) -> int:
     {reads}return ctx.result(phase_{before}) + 1
 """
-SETTLED = 4
-"""Blocks after which aggregators know the chain's pace, and the first execution, which stores what later ones find."""
+WARM_UP_BLOCKS = 4
+"""Number of blocks to wait so that aggregators can estimate the block time before the measurement begins."""
 
 
 async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
-    """A row per workflow."""
-    code = {name: _code(name, phases) for name in ROWS}
-    taken: dict[str, list[tuple[int, int]]] = {name: [] for name in ROWS}
-    async with network_serving(code, block_s=block_s) as (_, payer):
-        await asyncio.sleep(SETTLED * block_s)
+    """Return one row per workflow. The first execution of each is a warm-up and is not counted."""
+    code = {name: _workflow_source(name, phases) for name in ROW_LABELS}
+    samples_by_workflow: dict[str, list[tuple[int, int]]] = {name: [] for name in ROW_LABELS}
+    async with start_bench_network(code, block_s=block_s) as (_, payer):
+        await asyncio.sleep(WARM_UP_BLOCKS * block_s)
         for number in range(1 + runs):
-            for name, found in taken.items():
+            for name, samples in samples_by_workflow.items():
                 execution = await start_execution(payer, name, b"%d" % number)
-                found.append(await _taken(payer.chain, execution))
+                samples.append(await _measure_blocks_and_gas(payer.chain, execution))
     return [
         {
-            "code reads": ROWS[name],
-            "blocks from the start to the last phase": round(statistics.median(one[0] for one in found[1:])),
-            "gas": round(statistics.median(one[1] for one in found[1:])),
+            "code reads": ROW_LABELS[name],
+            "blocks from the start to the last phase": round(
+                statistics.median(sample[0] for sample in samples[1:])
+            ),
+            "gas": round(statistics.median(sample[1] for sample in samples[1:])),
         }
-        for name, found in taken.items()
+        for name, samples in samples_by_workflow.items()
     ]
 
 
-def _code(name: str, phases: int) -> str:
-    reads = "assert ctx.deadline\n    " if name == APART else ""
+def _workflow_source(name: str, phases: int) -> str:
+    reads = "assert ctx.deadline\n    " if name == SEQUENTIAL_WORKFLOW else ""
     following = (
-        NEXT.format(name=name, before=number - 1, number=number, reads=reads) for number in range(1, phases)
+        NEXT_PHASE_TEMPLATE.format(name=name, before=number - 1, number=number, reads=reads)
+        for number in range(1, phases)
     )
-    return FIRST.format(name=name) + "".join(following)
+    return FIRST_PHASE_TEMPLATE.format(name=name) + "".join(following)
 
 
-async def _taken(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
-    """Blocks, and the gas of all transactions with its results, once it has completed."""
-    await until_over(chain, execution, 0.5)
+async def _measure_blocks_and_gas(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
+    """Wait for the execution to end. Return the blocks it took and the total gas of its result submissions."""
+    await wait_for_execution_end(chain, execution, 0.5)
     head = await chain.head()
     events = await chain.events_about(execution, BlockNumber(0), head.number)
-    (start,) = (one.block for one in events if isinstance(one.event, WorkflowExecutionStarted))
-    completed = [one for one in events if isinstance(one.event, PhaseCompleted)]
-    receipts = [await chain.receipt(which) for which in {one.tx_hash for one in completed}]
-    return completed[-1].block - start, sum(one.gas_used for one in receipts if one is not None)
+    (start,) = (logged.block for logged in events if isinstance(logged.event, WorkflowExecutionStarted))
+    completed = [logged for logged in events if isinstance(logged.event, PhaseCompleted)]
+    receipts = [await chain.receipt(tx_hash) for tx_hash in {logged.tx_hash for logged in completed}]
+    return completed[-1].block - start, sum(receipt.gas_used for receipt in receipts if receipt is not None)

@@ -1,8 +1,8 @@
-"""Measures certificates: one optimistic aggregate against verifying the same signatures one by one.
+"""Compares optimistic verification of one aggregate signature with verifying each signature individually.
 
-CPU time, best of some repetitions, everything in one run on one machine: read the ratios. Every repetition gets
-signatures of a new digest, as every certificate does, so nothing is faster for having been seen before; only the
-operators' keys are the same, as they are to an aggregator.
+Figures are CPU time, the best of several repetitions. They depend on the machine, so compare the ratios. Each
+repetition signs a new digest, as every real certificate does, so no result is served from a cache. Only the operators'
+keys are reused, as they are in an aggregator.
 """
 
 import secrets
@@ -37,7 +37,7 @@ from hourglass.workflow.identifiers import (
 
 REPETITIONS = 5
 ONE_BY_ONE_SAMPLE = 64
-"""One-by-one is linear, so at most this many are measured and the rest is extrapolated."""
+"""Maximum number of signatures to verify individually. The cost is linear, so larger sets are extrapolated."""
 REFERENCE_SAMPLE = 2
 BAD_SIGNERS = 10
 
@@ -45,16 +45,16 @@ Case = TypeVar("Case")
 
 
 @dataclass(frozen=True, slots=True)
-class Members:
-    """A table and its members' secrets, in the table's order."""
+class OperatorSetFixture:
+    """An operator table and its operators' secret keys, in table order."""
 
     table: OperatorTable
     secret_keys: tuple[SecretKey, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Signed:
-    """A table of which everybody has signed one digest; signatures as they arrive, in bytes."""
+class SignedDigest:
+    """A digest and every operator's signature over it, serialized as the aggregator receives them."""
 
     table: OperatorTable
     message_hash: MessageHash
@@ -63,13 +63,13 @@ class Signed:
 
 
 def measure(sizes: Sequence[int]) -> list[dict[str, Any]]:
-    """One row per size. Milliseconds of CPU."""
+    """Return one row per operator set size, with CPU times in milliseconds."""
     backend = default_backend()
-    return [_row(backend, size) for size in sizes]
+    return [_measure_row(backend, size) for size in sizes]
 
 
-def prepare(backend: Backend, size: int) -> Members:
-    """Keys and a table; not measured."""
+def generate_operators(backend: Backend, size: int) -> OperatorSetFixture:
+    """Generate keys and an operator table. This setup is not timed."""
     secret_keys = tuple(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)) for _ in range(size))
     operators = tuple(
         Operator(Address(index.to_bytes(ADDRESS_BYTES, "big")), key.g1, key.g2, (StakeWeight(100),))
@@ -77,40 +77,44 @@ def prepare(backend: Backend, size: int) -> Members:
     )
     avs = Address(secrets.token_bytes(ADDRESS_BYTES))
     table = OperatorTable(OperatorSetId(avs, 1), ReferenceTimestamp(1), 0, operators, backend)
-    # Once per table, not per certificate: keys are summed and checked when the table is read.
+    # Keys are aggregated and validated once when the table is loaded, not for each certificate.
     _ = table.aggregate_g2
-    return Members(table, secret_keys)
+    return OperatorSetFixture(table, secret_keys)
 
 
-def sign_all(members: Members, backend: Backend) -> Signed:
-    """Everybody signs a digest that nobody has seen; not measured."""
+def sign_all(members: OperatorSetFixture, backend: Backend) -> SignedDigest:
+    """Sign a new random digest with every operator's key. This setup is not timed."""
     message_hash = MessageHash(secrets.token_bytes(32))
     digest = certificate_digest(members.table.reference_timestamp, message_hash)
     signatures = {
         operator.address: sign(secret, digest, backend).to_bytes()
         for operator, secret in zip(members.table.operators, members.secret_keys, strict=True)
     }
-    hash_to_g1.cache_clear()  # signing may have found the digest's point already; an aggregator has not signed
-    return Signed(members.table, message_hash, digest, signatures)
+    # signing may have cached the digest's curve point; a real aggregator starts cold
+    hash_to_g1.cache_clear()
+    return SignedDigest(members.table, message_hash, digest, signatures)
 
 
-def optimistic(signed: Signed, backend: Backend) -> Certificate:
-    """What an aggregator does: parse and check each point, sum, build the certificate, one pairing check."""
-    points = {who: G1Point.from_bytes(data) for who, data in signed.signatures.items()}
+def certify_optimistically(signed: SignedDigest, backend: Backend) -> Certificate:
+    """Build a certificate as an aggregator does: parse each signature, aggregate, and run one pairing check."""
+    points = {operator: G1Point.from_bytes(data) for operator, data in signed.signatures.items()}
     certificate = certify(signed.table, signed.message_hash, points, backend)
     if not verify(certificate.apk, signed.digest, certificate.signature, backend):
         raise ValueError("the certificate of valid signatures does not verify")
     return certificate
 
 
-def _row(backend: Backend, size: int) -> dict[str, Any]:
-    members = prepare(backend, size)
+def _measure_row(backend: Backend, size: int) -> dict[str, Any]:
+    members = generate_operators(backend, size)
     ours = _best_ms(
-        [sign_all(members, backend) for _ in range(REPETITIONS)], lambda s: optimistic(s, backend)
+        [sign_all(members, backend) for _ in range(REPETITIONS)], lambda s: certify_optimistically(s, backend)
     )
-    single = _one_by_one_ms(sign_all(members, backend), backend, ONE_BY_ONE_SAMPLE) * size
-    reference = _one_by_one_ms(sign_all(members, backend), ReferenceBackend(), REFERENCE_SAMPLE) * size
-    blame = _blame_ms(members, backend) if size > BAD_SIGNERS else None
+    single = _time_individual_verification_ms(sign_all(members, backend), backend, ONE_BY_ONE_SAMPLE) * size
+    reference = (
+        _time_individual_verification_ms(sign_all(members, backend), ReferenceBackend(), REFERENCE_SAMPLE)
+        * size
+    )
+    blame = _time_finding_invalid_ms(members, backend) if size > BAD_SIGNERS else None
     return {
         "operators": size,
         "certified (ms)": round(ours, 2),
@@ -122,12 +126,12 @@ def _row(backend: Backend, size: int) -> dict[str, Any]:
     }
 
 
-def _one_by_one_ms(signed: Signed, backend: Backend, most: int) -> float:
-    sample = list(signed.signatures.items())[:most]
+def _time_individual_verification_ms(signed: SignedDigest, backend: Backend, sample_size: int) -> float:
+    sample = list(signed.signatures.items())[:sample_size]
 
-    def check(one: tuple[Address, bytes]) -> None:
-        who, data = one
-        key = signed.table.operator(who).pubkey_g2
+    def check(entry: tuple[Address, bytes]) -> None:
+        operator, data = entry
+        key = signed.table.operator(operator).pubkey_g2
         if not verify(key, signed.digest, G1Point.from_bytes(data), backend):
             raise ValueError("a valid signature does not verify")
 
@@ -135,34 +139,34 @@ def _one_by_one_ms(signed: Signed, backend: Backend, most: int) -> float:
 
 
 @dataclass(frozen=True, slots=True)
-class _Spoiled:
+class _CorruptedSignatures:
     digest: Digest
     entries: tuple[Entry, ...]
     bad: tuple[int, ...]
 
 
-def _spoil(signed: Signed, backend: Backend) -> _Spoiled:
+def _corrupt_signatures(signed: SignedDigest, backend: Backend) -> _CorruptedSignatures:
     bad = frozenset(secrets.SystemRandom().sample(sorted(signed.signatures), BAD_SIGNERS))
     entries = []
-    for who, data in signed.signatures.items():
+    for operator, data in signed.signatures.items():
         point = G1Point.from_bytes(data)
-        spoiled = backend.g1_sum([point, G1_GENERATOR]) if who in bad else point
-        entries.append((signed.table.operator(who).pubkey_g2, spoiled))
-    expected = tuple(index for index, who in enumerate(signed.signatures) if who in bad)
-    return _Spoiled(signed.digest, tuple(entries), expected)
+        spoiled = backend.g1_sum([point, G1_GENERATOR]) if operator in bad else point
+        entries.append((signed.table.operator(operator).pubkey_g2, spoiled))
+    expected = tuple(index for index, operator in enumerate(signed.signatures) if operator in bad)
+    return _CorruptedSignatures(signed.digest, tuple(entries), expected)
 
 
-def _blame_ms(members: Members, backend: Backend) -> float:
-    def name_them(spoiled: _Spoiled) -> None:
+def _time_finding_invalid_ms(members: OperatorSetFixture, backend: Backend) -> float:
+    def name_them(spoiled: _CorruptedSignatures) -> None:
         if find_invalid(backend, spoiled.digest, spoiled.entries, secrets.token_bytes) != spoiled.bad:
-            raise ValueError("the wrong signers were named")
+            raise ValueError("find_invalid did not identify the corrupted signatures")
 
-    cases = [_spoil(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
+    cases = [_corrupt_signatures(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
     return _best_ms(cases, name_them)
 
 
 def _best_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> float:
-    """The quickest of the cases, each run once."""
+    """Run each case once and return the lowest CPU time, in milliseconds."""
     best = float("inf")
     for case in cases:
         begun = time.process_time()

@@ -1,4 +1,4 @@
-"""A proxy for a chain's endpoint, over HTTP and WebSocket, that counts requests."""
+"""An HTTP and WebSocket proxy that counts the requests sent to an RPC endpoint."""
 
 import asyncio
 import json
@@ -15,33 +15,33 @@ LOOPBACK = "127.0.0.1"
 
 @dataclass(slots=True)
 class EndpointProxy:
-    """Forwards everything in both directions."""
+    """Forwards JSON-RPC traffic between a client and an Ethereum node, counting requests by method."""
 
     node: str
     """The node's HTTP URL. WebSocket uses the same port."""
     session: aiohttp.ClientSession
     wanted: Mapping[str, str]
-    """Required headers."""
+    """Headers that every request must carry. Other requests get HTTP 401."""
     url: str = ""
     """This proxy's HTTP URL."""
     asked: Counter[str] = field(default_factory=Counter)
-    """The number of requests by method. Each in a batch counts."""
+    """Request counts by JSON-RPC method. Each request in a batch is counted separately."""
 
     @property
     def websocket_url(self) -> str:
         """This proxy's WebSocket URL."""
         return self.url.replace("http", "ws", 1)
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def handle_request(self, request: web.Request) -> web.StreamResponse:
         """Handle a request, or a whole WebSocket connection."""
         if any(request.headers.get(name) != value for name, value in self.wanted.items()):
             return web.Response(status=401)
         if "Upgrade" in request.headers:
             return await self._connect(request)
-        asked = await request.read()
-        self._count(asked)
+        body = await request.read()
+        self._count(body)
         headers = {"Content-Type": "application/json"}
-        async with self.session.post(self.node, data=asked, headers=headers) as answer:
+        async with self.session.post(self.node, data=body, headers=headers) as answer:
             return web.Response(body=await answer.read(), content_type="application/json")
 
     async def _connect(self, request: web.Request) -> web.WebSocketResponse:
@@ -64,9 +64,9 @@ class EndpointProxy:
             await passing
         return client
 
-    def _count(self, asked: str | bytes) -> None:
-        sent = json.loads(asked)
-        self.asked.update(one["method"] for one in (sent if isinstance(sent, list) else [sent]))
+    def _count(self, body: str | bytes) -> None:
+        sent = json.loads(body)
+        self.asked.update(request["method"] for request in (sent if isinstance(sent, list) else [sent]))
 
 
 @asynccontextmanager
@@ -75,7 +75,7 @@ async def endpoint_proxy(node: str, wanted: Mapping[str, str] | None = None) -> 
     async with aiohttp.ClientSession() as session:
         proxy = EndpointProxy(node, session, wanted or {})
         app = web.Application()
-        app.router.add_route("*", "/{path:.*}", proxy.answer)
+        app.router.add_route("*", "/{path:.*}", proxy.handle_request)
         runner = web.AppRunner(app, shutdown_timeout=0.1, access_log=None)
         await runner.setup()
         try:

@@ -1,7 +1,7 @@
-"""Measures what it brings an aggregator when its endpoint announces new blocks: two of them side by side on one chain,
-one that polls over HTTP and one that has subscribed over WebSocket.
+"""Compares an aggregator that polls for blocks over HTTP with an aggregator that subscribes over WebSocket.
 
-Each has a proxy that counts what it asks. Both see the same blocks, so that whatever else this machine does is shared.
+Each aggregator connects through a proxy that counts its requests. Both follow the same chain at the same time, so
+background load affects them equally.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
-from hourglass.devtools.bench.network import network_serving, until_over
+from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.devtools.bench.phase import WARM_UP
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.aggregator_order import submission_order
@@ -39,56 +39,56 @@ slow = Workflow("bench-slow")
 
 @slow.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def repeat(ctx: Context) -> bytes:
-    await asyncio.sleep(2)  # or the one that polls would find the phase over
+    await asyncio.sleep(2)  # keep the phase open until the polling aggregator sees it
     return ctx.payload
 """
 BLOCK_S = 12
-"""The time between Ethereum's blocks."""
+"""Ethereum's block time."""
 POLL_S = 1.0
-"""The default interval."""
+"""The default polling interval."""
 HOUR_S = 3_600
-PHASE_S = 60.0
-"""The limit for an aggregator to ask for a phase, and for its end."""
+PHASE_TIMEOUT_S = 60.0
+"""Timeout for an aggregator's first request for a phase, and for the phase to end."""
 
 
 @dataclass(slots=True)
-class _Bus:
-    """When each aggregator first asked for the phase with a payload, by the event loop's clock."""
+class _RequestRecorder:
+    """Records the event loop time of each aggregator's first phase request for each payload."""
 
-    asked_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
+    requested_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
 
     async def listen(self, bus: NatsBus) -> None:
         async with bus.subscribe(PHASES.name, "bench", ("phase.>",)) as deliveries:
             async for delivery in deliveries:
                 message = decode(delivery.data)
                 if isinstance(message, PhaseRequest):
-                    self.asked_at.setdefault((message.payload, message.aggregator), _now())
+                    self.requested_at.setdefault((message.payload, message.aggregator), _now())
                 await delivery.ack()
 
-    async def until_asked(self, payload: bytes, aggregator: Address) -> float:
-        """Raises TimeoutError."""
-        async with asyncio.timeout(PHASE_S):
-            while (payload, aggregator) not in self.asked_at:
+    async def wait_for_request(self, payload: bytes, aggregator: Address) -> float:
+        """Wait for the aggregator's first request with this payload and return its time. Raises TimeoutError."""
+        async with asyncio.timeout(PHASE_TIMEOUT_S):
+            while (payload, aggregator) not in self.requested_at:
                 await asyncio.sleep(0.01)
-        return self.asked_at[payload, aggregator]
+        return self.requested_at[payload, aggregator]
 
 
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
-    """A row for the requests of an idle aggregator, and one for how soon it asks for a phase."""
+    """Return one row for an idle aggregator's RPC requests, and one for the delay until it requests a phase."""
     set_up_logs(logging.ERROR)
     async with _network() as (network, payer, proxies):
-        delays = await _delays(network, payer, runs)
-        requests = await _idle(network, proxies, seconds)
+        delays = await _measure_delays(network, payer, runs)
+        requests = await _measure_idle_requests(network, proxies, seconds)
     return [
         _row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
         _row("from the block with PhaseStarted to the first request on the bus, median (ms)", delays),
     ]
 
 
-def _row(what: str, measured: tuple[float, float]) -> dict[str, Any]:
+def _row(label: str, measured: tuple[float, float]) -> dict[str, Any]:
     polling, subscribed = measured
     return {
-        "measured": what,
+        "measured": label,
         "polling": round(polling),
         "subscribed": round(subscribed),
         "ratio": round(polling / subscribed, 1),
@@ -97,7 +97,7 @@ def _row(what: str, measured: tuple[float, float]) -> dict[str, Any]:
 
 @asynccontextmanager
 async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
-    """One operator and two aggregators, of which the second has subscribed."""
+    """Start a network with one operator and two aggregators. The first aggregator polls; the second subscribes."""
     proxies: list[EndpointProxy] = []
     async with AsyncExitStack() as stack:
 
@@ -107,21 +107,23 @@ async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointPr
             )
             urls = (proxies[0].url, proxies[1].websocket_url)
             for node, url in zip(network.aggregators, urls, strict=True):
-                _change(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
+                _update_chain_config(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
 
-        async with network_serving({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
+        async with start_bench_network({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
             yield network, payer, proxies
 
 
-def _change(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
+def _update_chain_config(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
     path = network.folder / node / "config.yaml"
     settings = yaml.safe_load(path.read_text("utf-8"))
     settings["chain"] |= chain
     path.write_text(yaml.safe_dump(settings), "utf-8")
 
 
-async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: int) -> tuple[float, float]:
-    """Requests an hour."""
+async def _measure_idle_requests(
+    network: LocalNetwork, proxies: list[EndpointProxy], seconds: int
+) -> tuple[float, float]:
+    """Return the RPC requests per hour of the polling and the subscribed aggregator while both are idle."""
     await network.anvil.request("evm_setIntervalMining", BLOCK_S)
     await asyncio.sleep(BLOCK_S)
     before = [proxy.asked.total() for proxy in proxies]
@@ -132,17 +134,18 @@ async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: in
     return polling, subscribed
 
 
-async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
-    """Medians, in ms. Blocks come when they are told to, so that it is known when.
+async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
+    """Return each aggregator's median delay in ms. Blocks are mined manually, so their arrival time is known.
 
-    Only the aggregator whose turn comes first asks at once. So executions go on until each has had enough phases.
+    Only a phase's leader sends its request immediately, so executions continue until each aggregator has led enough
+    phases.
     """
-    config, chain, anvil, found = payer.network, payer.chain, network.anvil, _Bus()
+    config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _RequestRecorder()
     assert config.bus is not None
     delays: dict[Address, list[float]] = {node.account.address: [] for node in network.aggregators}
     async with NatsBus.connect(config.bus) as bus:
         await anvil.request("evm_setIntervalMining", 0)
-        listening = asyncio.create_task(found.listen(bus))
+        listening = asyncio.create_task(recorder.listen(bus))
         try:
             while min(map(len, delays.values())) < runs + WARM_UP:
                 payload = b"%d" % sum(map(len, delays.values()))
@@ -155,15 +158,15 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
                 await anvil.set_automine(True)
                 execution = await starting
                 first, _ = submission_order(list(delays), execution, PhaseIndex(0))
-                delays[first].append(1_000 * (await found.until_asked(payload, first) - began))
-                async with asyncio.timeout(PHASE_S):
-                    await until_over(chain, execution, 0.05)
-                # Anywhere between two polls.
+                delays[first].append(1_000 * (await recorder.wait_for_request(payload, first) - began))
+                async with asyncio.timeout(PHASE_TIMEOUT_S):
+                    await wait_for_execution_end(chain, execution, 0.05)
+                # Start the next execution at a random point in the polling interval.
                 await asyncio.sleep(random.uniform(0, POLL_S))
         finally:
             listening.cancel()
             await asyncio.gather(listening, return_exceptions=True)
-    polling, subscribed = (statistics.median(one[WARM_UP:]) for one in delays.values())
+    polling, subscribed = (statistics.median(samples[WARM_UP:]) for samples in delays.values())
     return polling, subscribed
 
 

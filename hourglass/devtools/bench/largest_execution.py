@@ -1,14 +1,20 @@
-"""The largest execution that the contract allows, as an aggregator remembers it: for measurements of what shows it."""
+"""Builds an aggregator's in-memory state for the largest execution that the contract allows, for console benchmarks."""
 
 import asyncio
 import secrets
 
-from aggregator.attempt.events import AttestationReceived, ClockMoved, Event, Opened, RefusalReceived
+from aggregator.attempt.events import (
+    AttestationReceived,
+    ChainTimeAdvanced,
+    Event,
+    RefusalReceived,
+    SessionOpened,
+)
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.node import AggregatorNode
-from aggregator.session_driver import Driver
+from aggregator.session_driver import SessionDriver
 from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
@@ -33,13 +39,13 @@ from hourglass.workflow.identifiers import (
 )
 from messages.types import Attestation, Refusal
 
-REFUSE = 10
-"""One operator in so many refuses."""
+REFUSAL_EVERY = 10
+"""Every Nth operator responds with a refusal."""
 PAYLOAD = b"payload"
 
 
-def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
-    """Have a node that follows the chain remember 64 phases, each after all earlier ones, and work half of them."""
+def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
+    """Add a 64-phase execution to a synced node. Each phase depends on all earlier phases; half are in flight."""
     source, me, head = node.phases.source, node.edges.account.address, node.head
     assert isinstance(source, PhaseSource)
     assert head is not None
@@ -48,23 +54,23 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
         ExecutionId(secrets.token_bytes(WORD_BYTES)),
     )
     definition, table = _definition(), _table(operators)
-    source.definitions.know(workflow, definition)
+    source.definitions.put(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
     for number, defined in enumerate(definition.phases):
-        about = execution, PhaseIndex(number), Attempt(1)
+        attempt_key = execution, PhaseIndex(number), Attempt(1)
         ends, inputs = ChainTime(head.timestamp + TIMEOUT_S), InputsHash(bytes(WORD_BYTES))
-        started = PhaseStarted(*about, table.operator_set, table.reference_timestamp, ends, inputs)
+        started = PhaseStarted(*attempt_key, table.operator_set, table.reference_timestamp, ends, inputs)
         source.history.add(head.number, started)
-        source.history.add(head.number, PhaseCompleted(*about, Round(0), PAYLOAD, 9, 10, me))
+        source.history.add(head.number, PhaseCompleted(*attempt_key, Round(0), PAYLOAD, 9, 10, me))
         slot = source.slot(started)
-        terms = AttemptTerms(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
-        driver = Driver(PhaseSession(terms), node.edges, StepTimes())
-        _answer(driver, table)
+        terms = AttemptContext(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
+        driver = SessionDriver(PhaseSession(terms), node.edges, StepTimes())
+        _feed_responses(driver, table)
         if number % 2:
             node.phases.drivers[slot] = driver
         else:
             driver.closed_at = asyncio.get_running_loop().time()
-            node.phases.remembered[slot] = driver
+            node.phases.closed_sessions[slot] = driver
     return execution
 
 
@@ -75,23 +81,30 @@ def _definition() -> WorkflowDefinition:
 
 def _table(operators: int) -> EcdsaOperatorTable:
     addresses = [Address(secrets.token_bytes(ADDRESS_BYTES)) for _ in range(operators)]
-    rows = tuple(EcdsaOperator(who, who, (StakeWeight(100),)) for who in addresses)
-    which = OperatorSetId(Address(secrets.token_bytes(ADDRESS_BYTES)), 1)
-    return EcdsaOperatorTable(which, ReferenceTimestamp(1), 0, rows, bytes(WORD_BYTES))
+    rows = tuple(EcdsaOperator(address, address, (StakeWeight(100),)) for address in addresses)
+    operator_set = OperatorSetId(Address(secrets.token_bytes(ADDRESS_BYTES)), 1)
+    return EcdsaOperatorTable(operator_set, ReferenceTimestamp(1), 0, rows, bytes(WORD_BYTES))
 
 
-def _answer(driver: Driver, table: EcdsaOperatorTable) -> None:
-    """Every operator signs or refuses."""
+def _feed_responses(driver: SessionDriver, table: EcdsaOperatorTable) -> None:
+    """Feed the driver an attestation or a refusal from every operator."""
     terms, reason = driver.session.terms, Reason.HANDLER_FAILED
-    which, answers = terms.operator_set, list[Event]((Opened(), ClockMoved(terms.started_at)))
+    operator_set, events = (
+        terms.operator_set,
+        list[Event]((SessionOpened(), ChainTimeAdvanced(terms.started_at))),
+    )
     for number, operator in enumerate(table.operators):
-        who = operator.address
-        if number % REFUSE:
+        address = operator.address
+        if number % REFUSAL_EVERY:
             signed = terms.inputs_hash, table.reference_timestamp, PAYLOAD, bytes(SIGNATURE_BYTES)
-            answers.append(
-                AttestationReceived(Attestation(terms.slot.in_round(Round(0)), which, who, *signed))
+            events.append(
+                AttestationReceived(
+                    Attestation(terms.slot.in_round(Round(0)), operator_set, address, *signed)
+                )
             )
         else:
-            answers.append(RefusalReceived(Refusal(terms.slot, which, who, reason.code, "No price.")))
-            driver.remarks.note(who, reason, "No price.")
-    driver._receive(answers, asyncio.get_running_loop().time())
+            events.append(
+                RefusalReceived(Refusal(terms.slot, operator_set, address, reason.code, "No price."))
+            )
+            driver.diagnostics.record(address, reason, "No price.")
+    driver._receive(events, asyncio.get_running_loop().time())

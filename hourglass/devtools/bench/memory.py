@@ -1,8 +1,9 @@
 """Measures the memory of an aggregator and an agent after many executions.
 
-Both are the production nodes, on virtual time. They work some executions; of the others the aggregator reads all
-events, as if another one had worked them, and the agent, which follows no events, hears nothing. Chain and bus are in
-memory and forget what is over, so that what grows is the nodes' own. The agent's journal is a file, as always.
+Both are production nodes running on virtual time. They fully process some executions. For the rest, the aggregator only
+reads the events, as if another aggregator had processed them, and the agent receives nothing because it does not follow
+events. The in-memory chain and bus prune old data, so any growth belongs to the nodes. The agent's journal is a file,
+as in production.
 """
 
 import asyncio
@@ -38,9 +39,14 @@ from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
-from hourglass.testing.fakes.chain.ledger import Mined
+from hourglass.testing.fakes.chain.ledger import MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
+from hourglass.testing.memory_settings import (
+    agent_settings,
+    aggregator_settings,
+    memory_chain_settings,
+    operator_table_rows,
+)
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
@@ -49,183 +55,202 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
 
 BLOCK_S = 2
-PER_BLOCK = 10
-"""Executions that start in each block: five a second."""
-KEPT_BLOCKS = 300
-"""More than a reorg may replace."""
-KEPT_S = 60
-"""How long the chain still knows an execution that has started: some phases end late."""
-SETTLED_S = 120
-"""The time after which everything that was under way is over."""
+EXECUTIONS_PER_BLOCK = 10
+"""Number of executions started per block, which amounts to five per second."""
+RETAINED_BLOCKS = 300
+"""Number of recent blocks that the chain retains. Exceeds the maximum reorg depth."""
+RETENTION_S = 60
+"""How long the chain retains an execution after its start, since some phases end late."""
+DRAIN_S = 120
+"""Time to wait for all in-flight executions to end."""
 MIB = 2**20
 
 
-class AcceptingBackend(CachingBackend):
-    """The contract's: nobody measures how it checks certificates."""
+class AcceptAllBackend(CachingBackend):
+    """A BLS backend for the fake contract that accepts every certificate, since verification is not measured here."""
 
     def pairing_is_one(self, pairs: Sequence[Any]) -> bool:
-        """Always."""
+        """Return True without computing the pairing."""
         return True
 
     def g2_in_subgroup(self, point: Any) -> bool:
-        """Always."""
+        """Return True without checking the subgroup."""
         return True
 
 
 @dataclass(frozen=True, slots=True)
-class WorkedExecution:
-    """An execution that others are to resemble."""
+class ExecutionTemplate:
+    """A completed execution whose events serve as a template for synthetic executions."""
 
     execution_id: ExecutionId
     events: bytes
 
-    def another(self) -> list[LoggedEvent]:
-        """The events of another one. They share no memory with these, like events that an endpoint sends."""
-        which = secrets.token_bytes(len(self.execution_id))
-        found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, which))
+    def copy_events(self) -> list[LoggedEvent]:
+        """Return a deep copy of the events with a new execution ID. Like RPC results, they share no memory."""
+        execution_id = secrets.token_bytes(len(self.execution_id))
+        found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, execution_id))
         return found
 
 
 @dataclass(slots=True)
-class ForgetfulLedger(LongLedger):
-    """A chain that keeps its latest blocks only, and the latest executions."""
+class PruningLedger(LongLedger):
+    """An in-memory chain that retains only recent blocks and executions."""
 
     def simulate(
-        self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
+        self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """Simulate as if nothing were pending: the many results that wait do not depend on each other."""
+        """Simulate the call without the mempool, since the many pending submissions are independent of each other."""
         return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
 
-    def latest_execution(self) -> "WorkedExecution":
-        """The latest that has ended."""
-        events = [one for block in self._blocks for one in block.events]
-        latest = next(one.event for one in reversed(events) if isinstance(one.event, WorkflowCompleted))
-        mine = [one for one in events if getattr(one.event, "execution_id", None) == latest.execution_id]
-        return WorkedExecution(latest.execution_id, pickle.dumps(mine))
+    def latest_execution(self) -> "ExecutionTemplate":
+        """Return the most recently completed execution."""
+        events = [logged for block in self._blocks for logged in block.events]
+        latest = next(
+            logged.event for logged in reversed(events) if isinstance(logged.event, WorkflowCompleted)
+        )
+        execution_events = [
+            logged for logged in events if getattr(logged.event, "execution_id", None) == latest.execution_id
+        ]
+        return ExecutionTemplate(latest.execution_id, pickle.dumps(execution_events))
 
-    def tell(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
-        """Put these executions' events into the newest block."""
+    def append_events(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
+        """Append these executions' events to the head block."""
         events = list(self.newest.events)
-        for one in (one for each in executions for one in each):
+        for logged in (logged for execution_events in executions for logged in execution_events):
             events.append(
-                replace(one, block=self.head.number, block_hash=self.head.hash, log_index=len(events))
+                replace(logged, block=self.head.number, block_hash=self.head.hash, log_index=len(events))
             )
         self._blocks[-1] = replace(self.newest, events=tuple(events))
 
-    def forget(self) -> None:
-        """Drop what is old."""
-        for block in self._blocks[1:-KEPT_BLOCKS]:
-            for one in block.transactions:
-                self._receipts.pop(one.tx_hash, None)
-        del self._blocks[1:-KEPT_BLOCKS]
-        state, since = self.newest.state, self.head.timestamp - KEPT_S
-        running = {which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING}
+    def prune(self) -> None:
+        """Prune old blocks, receipts and executions."""
+        for block in self._blocks[1:-RETAINED_BLOCKS]:
+            for transaction in block.transactions:
+                self._receipts.pop(transaction.tx_hash, None)
+        del self._blocks[1:-RETAINED_BLOCKS]
+        state, since = self.newest.state, self.head.timestamp - RETENTION_S
+        running = {
+            execution_id
+            for execution_id, execution in state.executions.items()
+            if execution.status is ExecutionStatus.RUNNING
+        }
         kept = {
-            which: one for which, one in state.spans.items() if one.started_at >= since or which in running
+            execution_id: span
+            for execution_id, span in state.execution_periods.items()
+            if span.started_at >= since or execution_id in running
         }
         state = replace(
             state,
-            spans=kept,
-            executions={which: one for which, one in state.executions.items() if which in kept},
-            openings={slot: one for slot, one in state.openings.items() if slot[0] in kept},
+            execution_periods=kept,
+            executions={
+                execution_id: execution
+                for execution_id, execution in state.executions.items()
+                if execution_id in kept
+            },
+            attempt_starts={
+                slot: opening for slot, opening in state.attempt_starts.items() if slot[0] in kept
+            },
         )
         self._blocks[-1] = replace(self.newest, state=state)
 
 
 @dataclass(slots=True)
 class ClockedChain(MemoryChain):
-    """The chain of a node whose own clock goes on between blocks."""
+    """An in-memory chain client whose wall clock keeps advancing between blocks."""
 
-    began: float = 0.0
-    """What that clock said at the event loop's time 0."""
+    epoch: float = 0.0
+    """The Unix time that corresponds to event loop time 0."""
 
     def clock(self) -> float:
-        """Seconds since 1970."""
-        return self.began + asyncio.get_running_loop().time()
+        """Return the current Unix time."""
+        return self.epoch + asyncio.get_running_loop().time()
 
 
 @dataclass(slots=True)
 class Nodes:
     """An aggregator and an agent, with the chain and the bus between them."""
 
-    ledger: ForgetfulLedger
+    ledger: PruningLedger
     hub: MemoryHub
     admin: Account
     workflow: WorkflowId
     tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     executions: int = 0
-    worked: int = 0
-    """The executions that these nodes work. The others seem to be worked by other aggregators."""
+    processed_count: int = 0
+    """Number of executions that these nodes processed. The rest appear to be processed by other aggregators."""
     _dropped: dict[str, int] = field(default_factory=dict)
-    """Messages that the bus has dropped, by stream."""
+    """Number of messages pruned from the bus, per stream."""
 
-    async def work(self, executions: int, worked: int) -> None:
-        """Go on until there have been so many, and all are over. `worked`: how many of the new ones both nodes work."""
+    async def run_executions(self, executions: int, worked: int) -> None:
+        """Run until the total reaches `executions` and all have ended. The nodes fully process `worked` new ones."""
         worked = min(worked, executions - self.executions)
-        for first in range(0, worked, PER_BLOCK):
-            for _ in range(min(PER_BLOCK, worked - first)):
-                self.worked += 1
-                payload = b"execution %d" % self.worked
+        for first in range(0, worked, EXECUTIONS_PER_BLOCK):
+            for _ in range(min(EXECUTIONS_PER_BLOCK, worked - first)):
+                self.processed_count += 1
+                payload = b"execution %d" % self.processed_count
                 self.ledger.send(ExecuteWorkflow(self.workflow, payload), self.admin)
             await self._next_block()
-        for _ in range(SETTLED_S // BLOCK_S):
+        for _ in range(DRAIN_S // BLOCK_S):
             await self._next_block()
         self.executions += worked
-        like = self.ledger.latest_execution()
+        template = self.ledger.latest_execution()
         while self.executions < executions:
-            others = min(PER_BLOCK, executions - self.executions)
-            await self._next_block([like.another() for _ in range(others)])
+            others = min(EXECUTIONS_PER_BLOCK, executions - self.executions)
+            await self._next_block([template.copy_events() for _ in range(others)])
             self.executions += others
 
     async def _next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:
         self.ledger.mine(BLOCK_S)
-        self.ledger.tell(others)
+        self.ledger.append_events(others)
         await asyncio.sleep(BLOCK_S)
         running = self.ledger.newest.state.executions.values()
-        if sum(one.status is ExecutionStatus.RUNNING for one in running) > PER_BLOCK * KEPT_S // BLOCK_S // 2:
-            raise RuntimeError("The nodes do not keep up with the executions.")
-        self.forget()
+        if (
+            sum(execution.status is ExecutionStatus.RUNNING for execution in running)
+            > EXECUTIONS_PER_BLOCK * RETENTION_S // BLOCK_S // 2
+        ):
+            raise RuntimeError("The nodes cannot keep up with the rate of new executions.")
+        self.prune()
 
-    def forget(self) -> None:
-        """Have chain and bus drop what is old. Raises what has ended a node."""
+    def prune(self) -> None:
+        """Prune old data from the chain and the bus. Re-raises the exception of any node that has crashed."""
         for task in self.tasks.values():
             if task.done():
                 task.result()
-        self.ledger.forget()
+        self.ledger.prune()
         for name, stream in self.hub.streams.items():
-            # Consumers count messages by their place, so places stay.
-            first, end = self._dropped.get(name, 0), len(stream.messages) - PER_BLOCK * KEPT_S
+            # Bus consumers track messages by index, so overwrite old entries instead of removing them.
+            first, end = self._dropped.get(name, 0), len(stream.messages) - EXECUTIONS_PER_BLOCK * RETENTION_S
             if first < end:
                 stream.messages[first:end] = [stream.messages[0]] * (end - first)
                 self._dropped[name] = end
 
     def sizes(self) -> dict[str, float]:
-        """MiB that each node holds, and those of the whole process."""
+        """Return the memory held by each node and by the whole process, in MiB."""
         gc.collect()
-        # The bus's own, to which a consumer that waits refers.
+        # Exclude the bus's own objects, which a waiting bus consumer references.
         shared = [
             *self.hub.streams.values(),
-            *(one for each in self.hub.streams.values() for one in each.durables.values()),
+            *(durable for stream in self.hub.streams.values() for durable in stream.durables.values()),
         ]
-        modules = [vars(one) for one in tuple(sys.modules.values())]
-        outside = {id(one) for one in (*shared, *modules)}
-        held = {name: _bytes_held(task, outside) / MIB for name, task in self.tasks.items()}
+        modules = [vars(module) for module in tuple(sys.modules.values())]
+        outside = {id(excluded) for excluded in (*shared, *modules)}
+        held = {name: _reachable_bytes(task, outside) / MIB for name, task in self.tasks.items()}
         return held | {"process": _resident_bytes() / MIB}
 
 
-NOT_HELD = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, Mined, ContractState, MemoryHub
-"""What nodes refer to, but belongs to the program, the chain or the bus."""
+EXCLUDED_TYPES = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, MinedBlock, ContractState, MemoryHub
+"""Types that nodes reference but that belong to the interpreter, the chain or the bus, and are not counted."""
 
 
-def _bytes_held(root: object, outside: set[int]) -> int:
-    """The size of all objects that can be reached from this one."""
-    seen, left, total = set(outside), [root], 0
-    while left:
-        one = left.pop()
-        if id(one) not in seen and not isinstance(one, NOT_HELD):
-            seen.add(id(one))
-            total += sys.getsizeof(one)
-            left += gc.get_referents(one)
+def _reachable_bytes(root: object, outside: set[int]) -> int:
+    """Return the total size of all objects reachable from `root`, without traversing the IDs in `outside`."""
+    seen, pending, total = set(outside), [root], 0
+    while pending:
+        current = pending.pop()
+        if id(current) not in seen and not isinstance(current, EXCLUDED_TYPES):
+            seen.add(id(current))
+            total += sys.getsizeof(current)
+            pending += gc.get_referents(current)
     return total
 
 
@@ -235,47 +260,47 @@ def _resident_bytes() -> int:
 
 
 def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
-    """A row for each number of executions, in rising order. `worked`: how many both nodes work before each."""
+    """Return one row per execution count, in ascending order. The nodes fully process `worked` executions per row."""
     set_up_logs(logging.ERROR)
     return run_simulated(lambda: _rows(counts, worked), 0)
 
 
 async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
     rows = []
-    async with started(steps) as nodes:
+    async with start_nodes(steps) as nodes:
         for count in counts:
-            await nodes.work(count, worked)
+            await nodes.run_executions(count, worked)
             sizes = {f"{name} (MiB)": round(size, 1) for name, size in nodes.sizes().items()}
-            rows.append({"executions": count, "worked by these": nodes.worked} | sizes)
+            rows.append({"executions": count, "worked by these": nodes.processed_count} | sizes)
     return rows
 
 
 @asynccontextmanager
-async def started(served: Workflow) -> AsyncIterator[Nodes]:
-    """Nodes that are ready to work this workflow."""
+async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
+    """Start an aggregator and an agent that serve this workflow."""
     admin, submitter, operator = new_account(), new_account(), new_account()
-    home = MachineSettings(
+    machine_settings = MachineSettings(
         ChainId(31_337),
         Address(b"\xaa" * 20),
         Address(b"\xbb" * 20),
         admin.address,
-        AcceptingBackend(default_backend()),
+        AcceptAllBackend(default_backend()),
     )
-    ledger = ForgetfulLedger(home, (submitter.address,), auto_mine=False)
-    operators = OperatorSetId(home.avs, 1)
+    ledger = PruningLedger(machine_settings, (submitter.address,), auto_mine=False)
+    operators = OperatorSetId(machine_settings.avs, 1)
     keys = operator_keys(operator, [operators], ())
-    ledger.publish_table(operators, members_of(operators, [100], [keys]))
+    ledger.publish_table(operators, operator_table_rows(operators, [100], [keys]))
     ledger.send(RegisterWorkflow(served.compile()), admin)
     ledger.mine()
     (workflow,) = ledger.newest.state.workflows
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
     with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, keys)
-        signer.stay_alive(ledger.head.timestamp)
+        signer.record_heartbeat(ledger.head.timestamp)
         began = ledger.head.timestamp - asyncio.get_running_loop().time()
         nodes.tasks = {
-            "aggregator": _aggregator(nodes, ClockedChain(ledger, began=began), submitter),
-            "agent": _agent(nodes, ClockedChain(ledger, began=began), signer, operators, served),
+            "aggregator": _start_aggregator(nodes, ClockedChain(ledger, epoch=began), submitter),
+            "agent": _start_agent(nodes, ClockedChain(ledger, epoch=began), signer, operators, served),
         }
         try:
             yield nodes
@@ -285,18 +310,18 @@ async def started(served: Workflow) -> AsyncIterator[Nodes]:
             await asyncio.gather(*nodes.tasks.values(), return_exceptions=True)
 
 
-def _aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
-    config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
+def _start_aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
+    config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
     extensions = aggregator_extensions(deliveries=MemoryDeliveries(chain))
     return asyncio.create_task(
         aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, extensions=extensions)
     )
 
 
-def _agent(
+def _start_agent(
     nodes: Nodes, chain: MemoryChain, signer: Signer, operators: OperatorSetId, served: Workflow
 ) -> asyncio.Task[None]:
-    config = agent_settings(memory_chain(chain.chain_id, chain.state_machine), [operators])
+    config = agent_settings(memory_chain_settings(chain.chain_id, chain.state_machine), [operators])
     handlers = Handlers(
         DirectPerformer({definition_hash(served.compile()): served}), config.handler_timeout_s
     )

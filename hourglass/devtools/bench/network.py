@@ -20,21 +20,21 @@ from hourglass.testing.local_network import (
 )
 from hourglass.workflow.identifiers import ExecutionId
 
-Prepare = Callable[[LocalNetwork], Awaitable[None]]
+PrepareHook = Callable[[LocalNetwork], Awaitable[None]]
 
 WEIGHTS = (400, 250, 150, 120, 80)
 
 
 @asynccontextmanager
-async def network_serving(
+async def start_bench_network(
     code: Mapping[str, str],
     operators: int = len(WEIGHTS),
-    prepare: Prepare | None = None,
+    prepare: PrepareHook | None = None,
     **plan: Any,
 ) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
-    """A local network that serves these workflows, and the account that has registered them.
+    """Start a local network that serves these workflows. Yield it with the account that registered them.
 
-    `code`: each workflow's source text, by the name of its variable. `plan`: further fields of `NetworkPlan`.
+    `code` maps each workflow's variable name to its source code. `plan` holds extra `NetworkPlan` fields.
     """
     with temporary_folder() as folder:
         for name, text in code.items():
@@ -50,7 +50,7 @@ async def network_serving(
             yield network, payer
 
 
-async def until_over(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
-    """Wait for an execution's end. Raises ChainError."""
+async def wait_for_execution_end(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
+    """Poll until the execution has ended. Raises ChainError."""
     while if_ended(await chain.execution(execution)) is None:
         await asyncio.sleep(poll_s)

@@ -1,13 +1,13 @@
-"""Measures the way of a phase on a local network: from PhaseStarted to calldata and to mined, step by step."""
+"""Measures the latency of each step of a phase on a local network, from `PhaseStarted` to the mined result."""
 
 import asyncio
 import statistics
 from typing import Any
 
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.executions.status import ask_aggregators
+from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.workflow.identifiers import ExecutionId
 
 WORKFLOW = """\
@@ -21,15 +21,15 @@ async def repeat(ctx: Context) -> bytes:
     return ctx.payload
 """
 WARM_UP = 3
-"""First executions: tables are read, keys parsed, connections opened."""
+"""Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 TIMEOUT_S = 60.0
 STEPS = ("opened", "asked", "first attestation", "quorum", "certified", "submitted", "mined")
 
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
-    """A row per step: when it was reached, in ms after PhaseStarted was seen, and its share of the way."""
-    journeys = await _journeys(operators, runs)
-    reached = {step: [1000 * one[step] for one in journeys] for step in STEPS}
+    """Return one row per step, with its time in ms since `PhaseStarted` was seen and its share of the total."""
+    journeys = await _collect_step_times(operators, runs)
+    reached = {step: [1000 * timeline[step] for timeline in journeys] for step in STEPS}
     whole = statistics.median(reached["mined"]) or 1.0
     rows, before = [], 0.0
     for step in STEPS:
@@ -47,20 +47,20 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     return rows
 
 
-async def _journeys(operators: int, runs: int) -> list[dict[str, float]]:
-    async with network_serving({"echo": WORKFLOW}, operators) as (_, payer):
+async def _collect_step_times(operators: int, runs: int) -> list[dict[str, float]]:
+    async with start_bench_network({"echo": WORKFLOW}, operators) as (_, payer):
         journeys = []
         for number in range(runs + WARM_UP):
             execution = await start_execution(payer, "bench-echo", b"%d" % number)
-            journeys.append(await journey(payer.network, execution))
+            journeys.append(await fetch_step_times(payer.network, execution))
         return journeys[WARM_UP:]
 
 
-async def journey(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
-    """Seconds from PhaseStarted to each step, once the phase is mined. Raises TimeoutError."""
+async def fetch_step_times(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
+    """Wait for the mined result. Return the seconds from `PhaseStarted` to each step. Raises TimeoutError."""
     async with asyncio.timeout(TIMEOUT_S):
         while True:
-            for phase in await asyncio.to_thread(ask_aggregators, config, execution):
+            for phase in await asyncio.to_thread(fetch_phase_reports, config, execution):
                 reached: dict[str, float] = phase["journey"]
                 if "mined" in reached:
                     return reached

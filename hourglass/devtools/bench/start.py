@@ -1,6 +1,6 @@
-"""Measures how soon an aggregator that starts on an old chain works a new phase, against reading all events first.
+"""Measures an aggregator's startup time on a long chain, compared with reading all past events first.
 
-It runs the production aggregator on virtual time, so that each request takes exactly as long as it is said to.
+The production aggregator runs on virtual time, so every RPC request takes exactly `LATENCY_S`.
 """
 
 import asyncio
@@ -10,38 +10,38 @@ from typing import Any
 
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, aggregator_on
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, chain_in_memory
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, chain_in_memory
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 
 LATENCY_S = 0.05
-LIMITS = (10_000, 10)
-"""Blocks whose events an endpoint gives at once: usual ones, and some free plans."""
-MOST_RANGES = 1_600
-"""That are really read of a chain whose events are all read. Of a longer one the rest takes as long for each block."""
+BLOCK_RANGE_LIMITS = (10_000, 10)
+"""Maximum block ranges of a log query: a typical provider's limit, and that of some free plans."""
+MAX_SCANNED_RANGES = 1_600
+"""Maximum number of block ranges that the full-scan baseline reads. Longer chains are extrapolated linearly."""
 
 
 def measure(blocks: int) -> list[dict[str, Any]]:
-    """A row for each kind of endpoint."""
+    """Return one row per block range limit."""
     set_up_logs(logging.ERROR)
-    return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in LIMITS]  # type: ignore[misc]
+    return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in BLOCK_RANGE_LIMITS]  # type: ignore[misc]
 
 
 async def _row(blocks: int, limit: int) -> dict[str, Any]:
     async with chain_in_memory(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         assert isinstance(world.chain.ledger, LongLedger)
-        ledger, workflow = world.chain.ledger, await world.registered(ONE_PHASE)
-        part = min(blocks, limit * MOST_RANGES)
+        ledger, workflow = world.chain.ledger, await world.register_workflow(ONE_PHASE)
+        part = min(blocks, limit * MAX_SCANNED_RANGES)
         ledger.skip(part)
-        endpoint = CountingChain(ledger, most_blocks=limit, latency_s=LATENCY_S)
-        all_s, all_requests = await _read_everything(endpoint)
+        endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
+        all_s, all_requests = await _scan_all_events(endpoint)
         ledger.skip(blocks - part + 1)
         endpoint.asked.clear()
         began = _now()
-        async with aggregator_on(endpoint, STRANGER) as aggregator:
-            await aggregator.until_asked(await world.executed(workflow), FIRST)
+        async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
+            await aggregator.until_asked(await world.execute(workflow), FIRST)
             start_s, requests = _now() - began, endpoint.asked.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
     return {
@@ -54,12 +54,12 @@ async def _row(blocks: int, limit: int) -> dict[str, Any]:
     }
 
 
-async def _read_everything(chain: CountingChain) -> tuple[float, int]:
-    """Seconds and requests until all events are known, as an aggregator of version 0.5.0 reads them."""
+async def _scan_all_events(chain: CountingChain) -> tuple[float, int]:
+    """Read all past events, as the aggregator of version 0.5.0 does. Return the seconds and requests needed."""
     began = _now()
     async with aclosing(watch(chain, await chain.start_block(), 1.0)) as events:
-        async for one in events:
-            if isinstance(one, HeadAdvanced):
+        async for event in events:
+            if isinstance(event, HeadAdvanced):
                 break
     return _now() - began, chain.asked.total()
 

@@ -1,4 +1,4 @@
-"""Measures the memory of an aggregator and an agent in one long stream, on virtual time as `memory.py` does."""
+"""Measures the memory of an aggregator and an agent during one long stream, on virtual time like `memory.py`."""
 
 import asyncio
 import logging
@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.cli.common.progress import got_to
-from hourglass.devtools.bench.memory import Nodes, started
+from hourglass.cli.common.progress import update_progress
+from hourglass.devtools.bench.memory import Nodes, start_nodes
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
@@ -24,46 +24,46 @@ ticker = Workflow("bench-week")
 
 @ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
 async def price(ctx: Context) -> int:
-    """A new one each second."""
+    """Return a different price on every tick."""
     return 500_000 + ctx.tick
 
 
 @dataclass(frozen=True, slots=True)
 class StreamMemory:
-    """What nodes hold after some ticks."""
+    """The nodes' memory usage after a number of ticks."""
 
     ticks: int
     values: int
-    """How many of them were certified."""
+    """Number of ticks that were certified."""
     agent_mib: float
     aggregator_mib: float
 
 
 def measure(counts: Sequence[int]) -> list[StreamMemory]:
-    """A measurement for each number of ticks, in rising order."""
+    """Return one measurement per tick count, in ascending order."""
     set_up_logs(logging.ERROR)
     return run_simulated(lambda: _measure(counts), 0)
 
 
 async def _measure(counts: Sequence[int]) -> list[StreamMemory]:
     found, elapsed_s = [], 0
-    async with started(ticker) as nodes:
+    async with start_nodes(ticker) as nodes:
         nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
         for count in counts:
             # The execution starts with the first block.
             while elapsed_s < count + BLOCK_S:
                 await asyncio.sleep(BLOCK_S)
                 nodes.ledger.mine(BLOCK_S)
-                nodes.forget()
+                nodes.prune()
                 elapsed_s += BLOCK_S
-                got_to(elapsed_s, counts[-1])
+                update_progress(elapsed_s, counts[-1])
             sizes = nodes.sizes()
-            found.append(StreamMemory(*_latest(nodes), sizes["agent"], sizes["aggregator"]))
+            found.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
     return found
 
 
-def _latest(nodes: Nodes) -> tuple[int, int]:
-    """The latest certified tick, and how many values there are with it; zeros before the first."""
+def _latest_certified_tick(nodes: Nodes) -> tuple[int, int]:
+    """Return the latest certified tick and the number of values so far, or zeros if no tick is certified yet."""
     for stored in reversed(nodes.hub.streams[PHASES.name].messages):
         if isinstance(message := decode(stored.data), TickCertificate):
             return message.certified.tick, StreamValue.decode(message.certified.value).count

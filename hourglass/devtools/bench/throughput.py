@@ -1,7 +1,7 @@
-"""Measures how many phases a second a local network works, and what each phase costs every process.
+"""Measures a local network's throughput in phases per second, and each process's CPU time per phase.
 
-Two versions can take turns in one run. Trust the CPU time, and the ratios: other programs that use the same cores make
-every network slower. A pairing check, timed meanwhile, is the unit that holds on any machine.
+Two versions can be measured alternately in one run. Rely on CPU times and ratios, because other programs on the same
+cores slow every network down. A pairing check is timed during the run to provide a machine-independent unit.
 """
 
 import asyncio
@@ -33,9 +33,12 @@ from hourglass.testing.local_network import temporary_folder
 from hourglass.workflow.identifiers import Digest, WorkflowId
 
 MACHINE = load_contract("WorkflowStateMachine")
-ENDED = ["0x" + MACHINE.topic("WorkflowCompleted").hex(), "0x" + MACHINE.topic("WorkflowFailed").hex()]
+END_EVENT_TOPICS = [
+    "0x" + MACHINE.topic("WorkflowCompleted").hex(),
+    "0x" + MACHINE.topic("WorkflowFailed").hex(),
+]
 
-ONE_OF = {"aggregators": "the aggregator", "agents": "the agent", "handlers": "its handlers"}
+SINGULAR_LABELS = {"aggregators": "the aggregator", "agents": "the agent", "handlers": "its handlers"}
 PHASES = 3
 WORKFLOW = """\
 from hourglass import Context, Workflow
@@ -58,19 +61,19 @@ async def third(ctx: Context) -> bytes:
     return ctx.payload
 """
 WARM_UP = 5
-"""Executions at first: tables are read, keys parsed, connections opened."""
+"""Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 POLL_S = 0.05
-"""Much less than an execution takes: until it is known to have ended, fewer run than should."""
-SIGNAL_S = 0.01
+"""Polling interval. It must be much shorter than an execution, or concurrency drops below the target."""
+SAMPLE_FILE_POLL_S = 0.01
 PAIRING_EVERY_S = 0.5
 TIMEOUT_S = 900.0
-ANSWER_S = 60.0
+RPC_TIMEOUT_S = 60.0
 GAS = hex(10_000_000)
-STARTED_NETWORK = Path(__file__).with_name("started_network.py")
-SAMPLING = Path(__file__).with_name("sampling")
-SAMPLED = ("aggregators", "agents")
-ROLES = (*SAMPLED, "handlers", "chain", "bus")
-PARTS = {
+NETWORK_SCRIPT = Path(__file__).with_name("started_network.py")
+PROFILER_DIR = Path(__file__).with_name("sampling")
+PROFILED_ROLES = ("aggregators", "agents")
+ROLES = (*PROFILED_ROLES, "handlers", "chain", "bus")
+ACTIVITY_PATHS = {
     "decode": ("hourglass/chain/decoding", "hourglass/chain/codec", "hourglass/workflow/abi"),
     "send": ("hourglass/chain/transactions/", "hourglass/chain/sender", "hourglass/chain/signing"),
     "follow events": (
@@ -84,38 +87,38 @@ PARTS = {
     "bus and messages": ("hourglass/bus/", "nats/", "messages/"),
     "decide": ("aggregator/", "agent/"),
 }
-"""What nodes do, by files in their stacks, those of older versions, too. The first part that has one of them counts."""
-REST = "event loop, connections"
+"""Activity categories and the file paths (also of older versions) that identify them in a stack. First match wins."""
+OTHER_ACTIVITY = "event loop, connections"
 
 
 @dataclass(slots=True)
 class Network:
-    """A running one, of either version."""
+    """A running local network of one of the compared versions, with its accumulated measurements."""
 
     name: str
     started: Mapping[str, Any]
     rpc: Rpc
     stacks: Path
-    """The folder for samples of its nodes' stacks."""
+    """Directory to which the nodes write their stack samples."""
     workflow: bytes
     phases: int = 0
     seconds: float = 0.0
     cpu: Counter[str] = field(default_factory=Counter)
-    """Milliseconds, by role."""
-    parts: Counter[tuple[str, str]] = field(default_factory=Counter)
-    """How often nodes of a role were seen at a part of their work."""
+    """CPU time in milliseconds, by process role."""
+    activity_samples: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """Stack sample counts, by node role and activity category."""
 
-    async def take_turn(self, executions: int, at_once: int) -> None:
-        """Work so many executions, and count what they take."""
-        seen = await self._seen()
-        before, began = self._used(), time.monotonic()
-        await self.work(executions, at_once)
+    async def measure_round(self, executions: int, at_once: int) -> None:
+        """Run one round of executions and add its elapsed time, CPU time and stack samples to the totals."""
+        seen = await self._collect_stack_samples()
+        before, began = self._cpu_ms_by_role(), time.monotonic()
+        await self.run_executions(executions, at_once)
         self.seconds += time.monotonic() - began
         self.phases += executions * PHASES
-        self.cpu.update(self._used() - before)
-        self.parts.update(await self._seen() - seen)
+        self.cpu.update(self._cpu_ms_by_role() - before)
+        self.activity_samples.update(await self._collect_stack_samples() - seen)
 
-    def _used(self) -> Counter[str]:
+    def _cpu_ms_by_role(self) -> Counter[str]:
         agents = self.started["agents"]
         pids = {
             "aggregators": self.started["aggregators"],
@@ -126,8 +129,8 @@ class Network:
         }
         return Counter({role: sum(map(cpu_ms, pids[role])) for role in ROLES})
 
-    async def work(self, executions: int, at_once: int) -> None:
-        """Start so many, each as soon as fewer than `at_once` run, and wait for the last one's end."""
+    async def run_executions(self, executions: int, at_once: int) -> None:
+        """Run `executions` executions, at most `at_once` concurrently, and wait until all have ended."""
         ended: set[str] = set()
         block, begun = await self.rpc.request("eth_blockNumber"), 0
         async with asyncio.timeout(TIMEOUT_S):
@@ -138,24 +141,28 @@ class Network:
                     )
                     begun += 1
                 await asyncio.sleep(POLL_S)
-                wanted = {"address": self.started["state_machine"], "fromBlock": block, "topics": [ENDED]}
-                for log in await self.rpc.request("eth_getLogs", wanted):
-                    if log["topics"][0] != ENDED[0]:
-                        raise ChainError(Reason.TRANSACTION_FAILED, "An execution has failed.")
+                log_filter = {
+                    "address": self.started["state_machine"],
+                    "fromBlock": block,
+                    "topics": [END_EVENT_TOPICS],
+                }
+                for log in await self.rpc.request("eth_getLogs", log_filter):
+                    if log["topics"][0] != END_EVENT_TOPICS[0]:
+                        raise ChainError(Reason.TRANSACTION_FAILED, "A benchmark execution failed.")
                     ended.add(log["topics"][1])
                     block = log["blockNumber"]
 
-    async def _seen(self) -> Counter[tuple[str, str]]:
+    async def _collect_stack_samples(self) -> Counter[tuple[str, str]]:
         seen: Counter[tuple[str, str]] = Counter()
-        for role in SAMPLED:
+        for role in PROFILED_ROLES:
             for pid in self.started[role]:
                 file = self.stacks / f"{pid}.json"
                 file.unlink(missing_ok=True)
                 os.kill(pid, signal.SIGUSR2)
                 while not file.exists():
-                    await asyncio.sleep(SIGNAL_S)
+                    await asyncio.sleep(SAMPLE_FILE_POLL_S)
                 for stack, times in json.loads(file.read_text("utf-8")).items():
-                    seen[role, _part_of(stack)] += times
+                    seen[role, _classify_stack(stack)] += times
         return seen
 
 
@@ -168,7 +175,7 @@ async def measure(
     against: Path | None,
     stacks: Path | None,
 ) -> list[dict[str, Any]]:
-    """A row for the speed, for the CPU time of each role, and for each part of what nodes do."""
+    """Return rows for throughput, CPU time per process role, and CPU time per activity category."""
     pairings: list[float] = []
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
@@ -180,17 +187,17 @@ async def measure(
             starting = _start(name, python, f"{folder / 'steps.py'}:steps", operators, aggregators, samples)
             networks.append(await stack.enter_async_context(starting))
         for network in networks:
-            await network.work(WARM_UP, WARM_UP)
+            await network.run_executions(WARM_UP, WARM_UP)
         timing = asyncio.create_task(_time_pairings(pairings))
         stack.callback(timing.cancel)
         for turn in range(turns):
             for network in networks if turn % 2 else reversed(networks):
-                await network.take_turn(executions, at_once)
+                await network.measure_round(executions, at_once)
         return _rows(networks, operators, aggregators, statistics.median(pairings))
 
 
 def _versions(against: Path | None) -> dict[str, Path]:
-    """The Python of each version."""
+    """Return the path of each version's Python interpreter."""
     versions = {"this version": Path(sys.executable)}
     if against is not None:
         versions["the other"] = against.resolve() / ".venv/bin/python"
@@ -206,10 +213,10 @@ async def _start(
     name: str, python: Path, spec: str, operators: int, aggregators: int, stacks: Path
 ) -> AsyncIterator[Network]:
     process = await asyncio.create_subprocess_exec(
-        *(python, "-P", STARTED_NETWORK, spec, str(operators), str(aggregators)),
+        *(python, "-P", NETWORK_SCRIPT, spec, str(operators), str(aggregators)),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
-        env=os.environ | {"PYTHONPATH": str(SAMPLING), "BENCH_STACKS": str(stacks)},
+        env=os.environ | {"PYTHONPATH": str(PROFILER_DIR), "BENCH_STACKS": str(stacks)},
         process_group=0,
     )
     assert process.stdin is not None
@@ -217,9 +224,9 @@ async def _start(
     try:
         line = await process.stdout.readline()
         if not line:
-            raise invalid_config(f"The network of {name} did not come up; see above.")
+            raise invalid_config(f"The local network of {name} failed to start; see the output above.")
         started = json.loads(line)
-        async with open_rpc(started["rpc_url"], ANSWER_S) as rpc:
+        async with open_rpc(started["rpc_url"], RPC_TIMEOUT_S) as rpc:
             yield Network(name, started, rpc, stacks, await _register(rpc, started, spec))
     finally:
         process.stdin.close()
@@ -227,19 +234,21 @@ async def _start(
 
 
 async def _register(rpc: Rpc, started: Mapping[str, Any], spec: str) -> bytes:
-    """The workflow's id."""
+    """Register the workflow and return its ID."""
     sent = await send(rpc, started, RegisterWorkflow(load_workflow(spec).compile()))
     while (receipt := await rpc.request("eth_getTransactionReceipt", sent)) is None:
         await asyncio.sleep(POLL_S)
     if receipt["status"] != "0x1":
-        raise ChainError(Reason.TRANSACTION_REVERTED, "The workflow can't be registered.")
+        raise ChainError(
+            Reason.TRANSACTION_REVERTED, "The transaction that registers the benchmark workflow reverted."
+        )
     registered = "0x" + MACHINE.topic("WorkflowRegistered").hex()
     (workflow,) = (log["topics"][1] for log in receipt["logs"] if log["topics"][0] == registered)
     return bytes.fromhex(workflow[2:])
 
 
 async def send(rpc: Rpc, started: Mapping[str, Any], call: Call) -> str:
-    """The transaction's hash. The chain holds this account's key: nothing is signed here."""
+    """Send a call from the development chain's unlocked account and return the transaction hash."""
     data = "0x" + calldata(MACHINE, call).hex()
     sent: str = await rpc.request(
         "eth_sendTransaction",
@@ -249,7 +258,7 @@ async def send(rpc: Rpc, started: Mapping[str, Any], call: Call) -> str:
 
 
 async def _time_pairings(pairings: list[float]) -> None:
-    """One now and then: the networks' load slows it down as much as their own."""
+    """Time a pairing check periodically, so that it runs under the same load as the networks."""
     backend, digest = default_backend(), Digest(bytes(32))
     key = SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
     public, signature = key.public_key(backend).g2, sign(key, digest, backend)
@@ -265,40 +274,58 @@ def _children_of(pid: int) -> list[int]:
     return [int(child) for child in found.split()]
 
 
-def _part_of(stack: str) -> str:
-    return next((part for part, files in PARTS.items() if any(file in stack for file in files)), REST)
+def _classify_stack(stack: str) -> str:
+    return next(
+        (part for part, files in ACTIVITY_PATHS.items() if any(file in stack for file in files)),
+        OTHER_ACTIVITY,
+    )
 
 
 def _rows(
     networks: Sequence[Network], operators: int, aggregators: int, pairing_ms: float
 ) -> list[dict[str, Any]]:
-    def row(what: str, values: Sequence[float], digits: int = 1) -> dict[str, Any]:
+    def row(label: str, values: Sequence[float], digits: int = 1) -> dict[str, Any]:
         named: dict[str, Any] = {
-            one.name: round(value, digits) for one, value in zip(networks, values, strict=True)
+            network.name: round(value, digits) for network, value in zip(networks, values, strict=True)
         }
         if len(values) > 1:
             named["ratio"] = round(values[0] / values[1], 2) if values[1] else ""
-        return {"measured": what} | named
+        return {"measured": label} | named
 
     rows = [
-        row("phases per second", [one.phases / one.seconds for one in networks]),
+        row("phases per second", [network.phases / network.seconds for network in networks]),
         row("a pairing check (ms)", [pairing_ms] * len(networks), 2),
     ]
-    each = {"aggregators": aggregators, "agents": operators, "handlers": operators, "chain": 1, "bus": 1}
-    for role, number in each.items():
-        used = [one.cpu[role] / one.phases / number for one in networks]
-        name = f"each of {number} {role}" if number > 1 else ONE_OF.get(role, role)
+    process_counts = {
+        "aggregators": aggregators,
+        "agents": operators,
+        "handlers": operators,
+        "chain": 1,
+        "bus": 1,
+    }
+    for role, number in process_counts.items():
+        used = [network.cpu[role] / network.phases / number for network in networks]
+        name = f"each of {number} {role}" if number > 1 else SINGULAR_LABELS.get(role, role)
         rows.append(row(f"CPU for a phase, {name} (ms)", used))
-        rows.append(row(f"CPU for a phase, {name} (pairing checks)", [one / pairing_ms for one in used]))
-    for role in SAMPLED:
-        for part in (*PARTS, REST):
+        rows.append(
+            row(f"CPU for a phase, {name} (pairing checks)", [used_ms / pairing_ms for used_ms in used])
+        )
+    for role in PROFILED_ROLES:
+        for part in (*ACTIVITY_PATHS, OTHER_ACTIVITY):
             used = [
-                one.cpu[role]
-                / one.phases
-                / each[role]
-                * one.parts[role, part]
-                / max(1, sum(times for (whose, _), times in one.parts.items() if whose == role))
-                for one in networks
+                network.cpu[role]
+                / network.phases
+                / process_counts[role]
+                * network.activity_samples[role, part]
+                / max(
+                    1,
+                    sum(
+                        times
+                        for (sampled_role, _), times in network.activity_samples.items()
+                        if sampled_role == role
+                    ),
+                )
+                for network in networks
             ]
             if any(used):
                 rows.append(row(f"  {role}: {part} (ms)", used))

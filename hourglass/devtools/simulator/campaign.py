@@ -1,4 +1,4 @@
-"""Simulates many seeds in several processes, and sums up the results."""
+"""Simulates many seeds in parallel processes and summarizes the results."""
 
 import multiprocessing
 import os
@@ -13,8 +13,8 @@ from hourglass.devtools.simulator.invariants import Counts
 from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 
-CHUNK = 4
-"""How many seeds a process takes at once."""
+SEEDS_PER_CHUNK = 4
+"""Number of seeds assigned to a worker process at a time."""
 
 
 @dataclass(slots=True)
@@ -23,7 +23,7 @@ class CampaignTotals(Counts):
 
     seeds: int = 0
     first: int | None = None
-    """The first seed; the others follow it."""
+    """The first seed of the consecutive range."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
     faults: Counter[str] = field(default_factory=Counter)
@@ -33,8 +33,8 @@ class CampaignTotals(Counts):
         """Add a seed's result."""
         self.seeds += 1
         self.first = outcome.seed if self.first is None else self.first
-        for one in fields(Counts):
-            setattr(self, one.name, getattr(self, one.name) + getattr(outcome.counts, one.name))
+        for counter in fields(Counts):
+            setattr(self, counter.name, getattr(self, counter.name) + getattr(outcome.counts, counter.name))
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
         self.faults.update(fault.kind.name for fault in outcome.faults)
@@ -43,36 +43,36 @@ class CampaignTotals(Counts):
 
     @property
     def phases_per_cpu_s(self) -> float:
-        """Phases per second of CPU."""
+        """Completed phases per second of CPU time."""
         return self.completed / self.cpu_s if self.cpu_s else 0.0
 
     @property
     def duplicates_per_thousand(self) -> float:
-        """Submissions that came too late, per thousand phases."""
+        """Duplicate (reverted) submissions per thousand completed phases."""
         return 1_000 * self.duplicates / self.completed if self.completed else 0.0
 
 
 def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedResult]:
-    """Each seed's result, in order. `jobs`: processes; 0: one per core."""
+    """Yield each seed's result in order. `jobs` is the number of processes; 0 means one per core."""
     run = partial(simulate, plan)
     workers = jobs or os.cpu_count() or 1
     if workers == 1 or len(seeds) == 1:
         yield from map(run, seeds)
         return
-    with ProcessPoolExecutor(workers, initializer=_end_with_parent) as pool:
+    with ProcessPoolExecutor(workers, initializer=_exit_with_parent) as pool:
         try:
-            yield from pool.map(run, seeds, chunksize=CHUNK)
+            yield from pool.map(run, seeds, chunksize=SEEDS_PER_CHUNK)
         except BaseException:
-            # Leaving the pool would wait minutes for its running seeds.
+            # Otherwise, shutting down the pool would wait minutes for the running seeds.
             for worker in multiprocessing.active_children():
                 worker.terminate()
             raise
 
 
-def _end_with_parent() -> None:
-    """Have this worker end with its parent, also one that is gone already. A terminal's Ctrl-C does not reach it.
+def _exit_with_parent() -> None:
+    """Make this worker exit when its parent does, even if the parent is already gone, and shield it from Ctrl-C.
 
-    `group_of_this_process` can't do that: a worker may join the group after all its members were killed.
+    `child_process_group` is not sufficient: a worker could join the group after all its members were killed.
     """
     os.setpgid(0, 0)
     parent = multiprocessing.parent_process()
@@ -85,8 +85,8 @@ def _end_with_parent() -> None:
     threading.Thread(target=watch, daemon=True).start()
 
 
-def shortened(outcome: SeedResult) -> SeedResult:
-    """The same seed with as few faults as still break a guarantee."""
+def shrink_failure(outcome: SeedResult) -> SeedResult:
+    """Shrink a failing seed to a minimal set of faults that still violates an invariant, and return that run."""
 
     def fails(numbers: Iterable[int]) -> bool:
         return not simulate(outcome.plan, outcome.seed, tuple(numbers)).ok
@@ -96,7 +96,7 @@ def shortened(outcome: SeedResult) -> SeedResult:
 
 
 def replay_command(outcome: SeedResult) -> str:
-    """The command that repeats the run."""
+    """Return the `hourglass sim` command that reproduces the run."""
     plan = outcome.plan
     kinds = ",".join(sorted(kind.name.lower() for kind in plan.faults))
     only = ",".join(str(fault.number) for fault in outcome.faults) or "none"
@@ -108,28 +108,28 @@ def replay_command(outcome: SeedResult) -> str:
 
 
 def report(plan: Plan, tally: CampaignTotals) -> str:
-    """A Markdown page."""
+    """Render the campaign's totals and failures as a Markdown report."""
     lines = [
         "# Simulation report",
         "",
-        f"{plan.operators} operators, {plan.aggregators} aggregators, at least {plan.phases} phases a seed.",
+        f"{plan.operators} operators, {plan.aggregators} aggregators, at least {plan.phases} phases per seed.",
         "",
         "| | |",
         "|---|---|",
-        f"| seeds, from {tally.first or 0} on | {tally.seeds:,} |",
-        f"| broken promises | {len(tally.failed):,} |",
+        f"| seeds, starting at {tally.first or 0} | {tally.seeds:,} |",
+        f"| seeds with invariant violations | {len(tally.failed):,} |",
         f"| phases completed | {tally.completed:,} |",
-        f"| of these signed before the chain had started them | {tally.ahead:,} |",
-        f"| signed ahead in vain | {tally.in_vain:,} |",
-        f"| messages of honest operators | {tally.messages:,} |",
-        *(f"| {kind}s judged by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
-        f"| moves of the adversary | {tally.played.total():,} |",
-        f"| distinct moves, by message type and field | {len(tally.played):,} |",
+        f"| phases completed speculatively | {tally.ahead:,} |",
+        f"| phases with discarded speculative signatures | {tally.speculation_discarded:,} |",
+        f"| messages from honest operators | {tally.messages:,} |",
+        *(f"| {kind}s checked by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
+        f"| message mutations by the adversary | {tally.mutations.total():,} |",
+        f"| distinct mutations, by message type and field | {len(tally.mutations):,} |",
         f"| submissions mined | {tally.transactions:,} |",
-        f"| of these too late | {tally.duplicates:,} |",
-        f"| too late per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
+        f"| duplicate submissions | {tally.duplicates:,} |",
+        f"| duplicates per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
         f"| results delivered to consumers | {tally.delivered:,} |",
-        *(f"| {what} | {count:,} |" for what, count in sorted(tally.scheduled.items())),
+        *(f"| {label} | {count:,} |" for label, count in sorted(tally.scheduled.items())),
         f"| simulated time | {tally.virtual_s / 3600:,.1f} h |",
         f"| processor time | {tally.cpu_s:,.0f} s: {tally.phases_per_cpu_s:.0f} phases/s |",
         "",
@@ -138,25 +138,25 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         *(f"| {name} | {count:,} |" for name, count in sorted(tally.faults.items())),
     ]
     for outcome in tally.failed:
-        lines += ["", f"## Seed {outcome.seed}", "", *(f"- {one}" for one in outcome.violations)]
+        lines += ["", f"## Seed {outcome.seed}", "", *(f"- {violation}" for violation in outcome.violations)]
         lines += ["", f"    {replay_command(outcome)}"]
     return "\n".join(lines) + "\n"
 
 
-MAX_RUNS = 200
-"""The most simulations; after these the shortest list so far is used."""
+MAX_SHRINK_RUNS = 200
+"""Maximum number of simulations for shrinking. At this limit, the shortest failing list so far is used."""
 
 
 def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
-    """The fewest faults with which the simulation still fails (delta debugging: Zeller & Hildebrandt, 2002).
+    """Return a minimal subset of faults that still fails, by delta debugging (Zeller & Hildebrandt, 2002).
 
-    `fails` is called with subsets of `numbers`, at most `MAX_RUNS` times; it must be true for all of them. Without any
-    single one of the returned faults the simulation passes, unless the runs were used up.
+    `fails` must be true for the full list `numbers`, and is called with up to `MAX_SHRINK_RUNS` non-empty subsets. Removing
+    any single fault from the result makes the simulation pass, unless the run limit was reached.
     """
     kept, parts, runs = list(numbers), 2, 0
     if fails(()):
         return ()
-    while len(kept) > 1 and runs < MAX_RUNS:
+    while len(kept) > 1 and runs < MAX_SHRINK_RUNS:
         size = -(-len(kept) // parts)
         for start in range(0, len(kept), size):
             rest = kept[:start] + kept[start + size :]
@@ -164,7 +164,7 @@ def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tu
             if fails(rest):
                 kept, parts = rest, max(2, parts - 1)
                 break
-            if runs >= MAX_RUNS:
+            if runs >= MAX_SHRINK_RUNS:
                 break
         else:
             if parts >= len(kept):

@@ -1,4 +1,4 @@
-"""Checks the outcomes of schedules against their terms and the chain's blocks."""
+"""Checks that schedules start executions and spend funds according to their configuration."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -6,20 +6,24 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.codec import load_contract
-from hourglass.devtools.simulator.oracle.causes import TrueEvent, events_in, is_authorized
-from hourglass.extensions.schedules.contracts.restarts import MOST_STARTS
-from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.devtools.simulator.oracle.causes import TriggerEvent, events_in, is_authorized
+from hourglass.extensions.schedules.contracts.restarts import MAX_PAID_STARTS
+from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S
-from hourglass.testing.fakes.chain.schedule_state import Events, KeptSchedule, Times
+from hourglass.testing.fakes.chain.schedule_state import (
+    EventScheduleState,
+    StoredSchedule,
+    TimedScheduleState,
+)
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import Overlap
-from hourglass.workflow.starting_event import StartingEvent, event_in
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 
-AT_TIMES = "executions started by schedules at certain times"
-FOR_EVENTS = "executions started by schedules for events"
-FOR_FALSE_EVENTS = "executions started for events that did not stand, which nobody had to work"
-SKIPPED = "occurrences skipped while the execution before ran"
+TIMED_STARTS_LABEL = "executions started by schedules at certain times"
+EVENT_STARTS_LABEL = "executions started by schedules for events"
+FALSE_EVENT_STARTS_LABEL = "executions started for fake or reorged events, which operators may ignore"
+SKIPPED = "occurrences skipped because the previous execution was still running"
 MISSED = "occurrences missed by their schedule's rules"
 
 
@@ -29,63 +33,64 @@ class ScheduleChecker:
 
     ledger: Ledger
     broken: Callable[[str], None]
-    """Called for each broken guarantee."""
+    """Callback invoked with a description of each invariant violation."""
     counts: Counter[str]
     """The outcomes of occurrences and events."""
-    _events: dict[bytes, list[TrueEvent]] = field(default_factory=dict)
-    """Cached by block hash."""
+    _events: dict[bytes, list[TriggerEvent]] = field(default_factory=dict)
+    """Cache of each block's trigger events, by block hash."""
 
-    # ── At the end ────────────────────────────────────────────────────────────────────────────────────
+    # ── Final checks ──
 
-    def unserved(self) -> list[str]:
-        """What is due and can be paid for."""
+    def pending_starts(self) -> list[str]:
+        """Describe the occurrences and events that are due and affordable but still need an execution."""
         now, found = self.ledger.head.timestamp, []
-        for address, one in self._honest():
-            if isinstance(one.kind, Times):
-                due = one.kind.due(one.limits.runs, now).at
-                if due is not None and not _is_poor(one):
+        for address, schedule in self._creator_schedules():
+            if isinstance(schedule.kind, TimedScheduleState):
+                due = schedule.kind.due(schedule.limits.runs, now).at
+                if due is not None and not _is_budget_limited(schedule):
                     found.append(f"the occurrence at {due} of schedule {address}")
             else:
                 started = self._started_by(address)
                 found += [
-                    f"the event {_named(event)}"
-                    for block, event in self._events_for(one)
-                    if not self._is_acted_on(started.get(event, []), block)
+                    f"the event {_format_event(event)}"
+                    for block, event in self._events_for(schedule)
+                    if not self._is_event_handled(started.get(event, []), block)
                 ]
         return found
 
     def check_ended(self) -> None:
         """Check that every occurrence and event has one outcome, and was paid within the limits."""
-        for what in self.unserved():
-            self.broken(f"Schedules still owe {what}.")
-        for address, one in self._honest():
-            if isinstance(one.kind, Times):
-                self._check_occurrences(address, one, one.kind)
+        for description in self.pending_starts():
+            self.broken(f"A schedule never started an execution for {description}.")
+        for address, schedule in self._creator_schedules():
+            if isinstance(schedule.kind, TimedScheduleState):
+                self._check_occurrences(address, schedule, schedule.kind)
             else:
-                self._check_events(address, one)
-            self._check_money(address)
+                self._check_events(address, schedule)
+            self._check_daily_limit(address)
 
-    def _check_events(self, address: Address, one: KeptSchedule) -> None:
+    def _check_events(self, address: Address, schedule: StoredSchedule) -> None:
         started = self._started_by(address)
         for event, executions in started.items():
-            lasting = [one for one in executions if not _may_be_followed(one)]
+            lasting = [execution for execution in executions if not _is_retryable(execution)]
             if len(lasting) > 1:
-                self.broken(f"{len(lasting)} executions were started for the event {_named(event)}.")
-        paid_for = {one.owner, *self.ledger.newest.state.aggregators}
-        for _, name, fields in self._told_by(address):
+                self.broken(f"{len(lasting)} executions were started for the event {_format_event(event)}.")
+        paid_for = {schedule.owner, *self.ledger.newest.state.aggregators}
+        for _, name, fields in self._events_emitted_by(address):
             if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
-                self.broken(f"{address} has paid for a start by {fields['starter']}, a stranger.")
-        real = sum(event in started for _, event in self._events_for(one))
-        self.counts[FOR_EVENTS] += real
-        self.counts[FOR_FALSE_EVENTS] += len(started) - real
+                self.broken(f"Schedule {address} reimbursed a start by {fields['starter']}, a third party.")
+        real = sum(event in started for _, event in self._events_for(schedule))
+        self.counts[EVENT_STARTS_LABEL] += real
+        self.counts[FALSE_EVENT_STARTS_LABEL] += len(started) - real
 
-    def _check_occurrences(self, address: Address, one: KeptSchedule, times: Times) -> None:
-        """Check that each occurrence was started, skipped or missed exactly once, in order, and by the schedule's
-        terms."""
+    def _check_occurrences(
+        self, address: Address, schedule: StoredSchedule, times: TimedScheduleState
+    ) -> None:
+        """Check that each occurrence was started, skipped or missed exactly once, in order, and as configured."""
         terms = times.schedule
         left = list(range(terms.first_at, terms.ends_at, terms.interval_s))
         before: ExecutionId | None = None
-        for mined, name, fields in self._told_by(address):
+        for mined, name, fields in self._events_emitted_by(address):
             now = mined.header.timestamp
             if name == "Missed":
                 late = [at for at in left if at < fields["before"]]
@@ -95,27 +100,32 @@ class ScheduleChecker:
                         f"{fields['first']} on."
                     )
                 if terms.catch_up_s and late and late[-1] + terms.catch_up_s >= now:
-                    self.broken(f"{address} reports {late[-1]} as missed at {now}, too early by its terms.")
+                    self.broken(
+                        f"Schedule {address} reported occurrence {late[-1]} as missed at {now}, within its "
+                        "catch-up window."
+                    )
                 self.counts[MISSED] += len(late)
                 left = left[len(late) :]
                 continue
             at = fields["occurrence"]
             if not left or left.pop(0) != at or at > now:
-                self.broken(f"{address} has {name.lower()} {at} at {now}, out of turn.")
-            self.counts[SKIPPED if name == "Skipped" else AT_TIMES] += 1
+                self.broken(f"Schedule {address} {name.lower()} occurrence {at} at {now}, out of order.")
+            self.counts[SKIPPED if name == "Skipped" else TIMED_STARTS_LABEL] += 1
             if name == "Skipped":
                 # The execution may have begun or ended in the same block.
                 around = self.ledger.mined(mined.header.number - 1), mined
-                if terms.overlap is not Overlap.SKIP or not any(_runs(one, before) for one in around):
+                if terms.overlap is not Overlap.SKIP or not any(
+                    _is_running(block, before) for block in around
+                ):
                     self.broken(f"{address} skipped {at}, though no execution was running.")
             else:
-                if terms.overlap is not Overlap.START and _runs(mined, before):
+                if terms.overlap is not Overlap.START and _is_running(mined, before):
                     self.broken(f"{address} started {at} while the previous execution still ran.")
                 before = ExecutionId(fields["executionId"])
         self.counts[MISSED] += len(left)
 
-    def _check_money(self, address: Address) -> None:
-        """Check the balance from block to block."""
+    def _check_daily_limit(self, address: Address) -> None:
+        """Check that the schedule's spending never exceeded its daily limit."""
         spent: Counter[int] = Counter()
         for number in range(1, self.ledger.head.number + 1):
             before, after = self.ledger.mined(number - 1), self.ledger.mined(number)
@@ -128,68 +138,72 @@ class ScheduleChecker:
         if max(spent.values(), default=0) > limit:
             self.broken(f"{address} spent {max(spent.values())} wei on one day, but its limit is {limit}.")
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ──
 
-    def _blocks(self) -> Iterator[Mined]:
+    def _blocks(self) -> Iterator[MinedBlock]:
         for number in range(self.ledger.head.number + 1):
             mined = self.ledger.mined(number)
             assert mined is not None
             yield mined
 
-    def _honest(self) -> Iterator[tuple[Address, KeptSchedule]]:
-        """The schedules of their workflow's creator. Others' may do what they like with what they have due."""
+    def _creator_schedules(self) -> Iterator[tuple[Address, StoredSchedule]]:
+        """Yield the schedules owned by their workflow's creator. Third-party schedules carry no guarantees."""
         schedules = self.ledger.newest.state.schedules
-        return ((address, one) for address, one in schedules.items() if one.owner == one.creator)
+        return (
+            (address, schedule)
+            for address, schedule in schedules.items()
+            if schedule.owner == schedule.creator
+        )
 
     def _started_by(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
         """The schedule's executions, by event."""
         started: dict[StartingEvent | None, list[ExecutionState]] = {}
         for execution in self._executions_of(schedule):
-            started.setdefault(event_in(execution.payload), []).append(execution)
+            started.setdefault(decode_event_payload(execution.payload), []).append(execution)
         return started
 
-    def _is_acted_on(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
-        """Return True if an execution from the event's block on lasts, or if all tries are used up."""
+    def _is_event_handled(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
+        """Return True if an execution started since the event's block runs or has a result, or if no retries remain."""
         before = self.ledger.mined(event_block - 1)
         assert before is not None
         timely = [
             execution for execution in executions if execution.execution_id not in before.state.executions
         ]
-        return len(timely) >= MOST_STARTS or not all(map(_may_be_followed, timely))
+        return len(timely) >= MAX_PAID_STARTS or not all(map(_is_retryable, timely))
 
     def _executions_of(self, schedule: Address) -> list[ExecutionState]:
         executions = self.ledger.newest.state.executions.values()
-        return [one for one in executions if one.initiator == schedule]
+        return [execution for execution in executions if execution.initiator == schedule]
 
-    def _events_for(self, one: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
+    def _events_for(self, schedule: StoredSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
         """The matching events on the chain, each with its block."""
-        assert isinstance(one.kind, Events)
-        since = one.kind.since
+        assert isinstance(schedule.kind, EventScheduleState)
+        since = schedule.kind.since
         blocks = (mined for mined in self._blocks() if mined.header.number >= since)
         return [
             (mined.header.number, StartingEvent(*event))
             for mined in blocks
             for event in self._events_in(mined)
-            if _is_due(event, one.kind, mined)
+            if _is_due(event, schedule.kind, mined)
         ]
 
-    def _events_in(self, mined: Mined) -> list[TrueEvent]:
+    def _events_in(self, mined: MinedBlock) -> list[TriggerEvent]:
         if mined.header.hash not in self._events:
             self._events[mined.header.hash] = events_in(mined, self.ledger.home.state_machine)
         return self._events[mined.header.hash]
 
-    def _told_by(self, schedule: Address) -> Iterator[tuple[Mined, str, dict[str, Any]]]:
+    def _events_emitted_by(self, schedule: Address) -> Iterator[tuple[MinedBlock, str, dict[str, Any]]]:
         contract = load_contract("TimedSchedule")
         for mined in self._blocks():
             for log in mined.logs:
                 if (
                     log.emitter == schedule
-                    and (told := contract.event(list(log.topics), log.data)) is not None
+                    and (decoded := contract.event(list(log.topics), log.data)) is not None
                 ):
-                    yield mined, *told
+                    yield mined, *decoded
 
 
-def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
+def _is_due(event: TriggerEvent, awaited: EventScheduleState, mined: MinedBlock) -> bool:
     """Return True if the schedule awaits the event, and the creator authorized its upstream execution, if any."""
     topics = zip(awaited.topics, event.topics, strict=False)
     if event.emitter != awaited.emitter or any(any(wanted) and wanted != topic for wanted, topic in topics):
@@ -197,24 +211,24 @@ def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
     return event.upstream is None or is_authorized(mined.state, mined.state.executions[event.upstream])
 
 
-def _is_poor(one: KeptSchedule) -> bool:
-    """Whether its daily limit delays some due executions."""
-    return one.limits.per_day_wei < one.balance_wei
+def _is_budget_limited(schedule: StoredSchedule) -> bool:
+    """Return True if the schedule's daily spending limit may delay due executions."""
+    return schedule.limits.per_day_wei < schedule.balance_wei
 
 
-def _may_be_followed(execution: ExecutionState) -> bool:
-    """Whether it has ended without a result: then another may be started for its event."""
-    has_result = any(one.status is PhaseStatus.COMPLETED for one in execution.phases.values())
+def _is_retryable(execution: ExecutionState) -> bool:
+    """Return True if the execution ended without any result, so that its event may be retried."""
+    has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
     return execution.status is not ExecutionStatus.RUNNING and not has_result
 
 
-def _runs(mined: Mined | None, execution: ExecutionId | None) -> bool:
-    """Whether the execution runs at the end of this block."""
+def _is_running(mined: MinedBlock | None, execution: ExecutionId | None) -> bool:
+    """Return True if the execution is running at the end of this block."""
     found = None if execution is None or mined is None else mined.state.executions.get(execution)
     return found is not None and found.status is ExecutionStatus.RUNNING
 
 
-def _named(event: StartingEvent | None) -> str:
+def _format_event(event: StartingEvent | None) -> str:
     return (
         "of nothing"
         if event is None

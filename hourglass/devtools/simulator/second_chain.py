@@ -1,4 +1,4 @@
-"""Another chain on which results take effect. It is down now and then, and has the same stake tables."""
+"""A simulated destination chain. It is intermittently unavailable and shares the source chain's operator tables."""
 
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -10,20 +10,25 @@ from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
-from hourglass.devtools.simulator.adversary.coalition import wrong
+from hourglass.devtools.simulator.adversary.coalition import corrupt_result
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.reports_port import (
+    ConsumerRegistration,
     DeliverReport,
-    NamedConsumer,
+    RemoteDeliveriesConfig,
     RemoteLimits,
-    RemoteTerms,
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger
-from hourglass.testing.fakes.chain.report_rules import REPORTS, number_of, report_on
-from hourglass.testing.fakes.chain.rules import refusal, require_about, require_quorum, verified_weights
+from hourglass.testing.fakes.chain.report_rules import REPORTS, encode_report, number_of
+from hourglass.testing.fakes.chain.rules import (
+    require_certificate_matches,
+    require_quorum,
+    revert_error,
+    verified_weights,
+)
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -42,46 +47,48 @@ from hourglass.workflow.identifiers import (
 )
 from messages.types import PhaseRequest, ReportRequest
 
-ELSEWHERE = ChainId(8_453)
-DELIVERIES_THERE = Address(b"\xde" * ADDRESS_BYTES)
+DESTINATION_CHAIN_ID = ChainId(8_453)
+REMOTE_DELIVERIES_ADDRESS = Address(b"\xde" * ADDRESS_BYTES)
 THRESHOLD = BasisPoints(6_667)
 CONFIRMATIONS = UNTIL_FINALIZED
-"""No reorg of a simulation reaches a finalized block."""
+"""Reports wait for finality, because no simulated reorg reaches a finalized block."""
 LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
-"""No simulation reaches either limit."""
-DOWN = 0.3
-"""The share of requests that fail until `mend`."""
-Effect = tuple[WorkflowId, PhaseIndex, int]
+"""The destination's minimum stake and maximum table age, chosen so that no simulation hits either limit."""
+FAILURE_RATE = 0.3
+"""Fraction of requests that fail until faults are cleared."""
+DeliveryKey = tuple[WorkflowId, PhaseIndex, int]
 
 
 @dataclass(slots=True)
-class SecondChain:
-    """`RemoteDeliveries`, and the account with which aggregators call it."""
+class SimulatedDestinationChain:
+    """An in-memory fake of `RemoteDeliveries` and of the transaction sender that aggregators use to call it."""
 
     ledger: Ledger
-    """The first chain's, which has the stake tables of both."""
+    """The source chain's ledger, which holds the operator tables for both chains."""
     operator_set: OperatorSetId
     random: Random
-    witness: InvariantChecker
-    fails: float = DOWN
-    acted: dict[Effect, bytes] = field(default_factory=dict)
-    chain_id: ChainId = ELSEWHERE
-    address: Address = DELIVERIES_THERE
+    checker: InvariantChecker
+    failure_rate: float = FAILURE_RATE
+    delivered: dict[DeliveryKey, bytes] = field(default_factory=dict)
+    chain_id: ChainId = DESTINATION_CHAIN_ID
+    address: Address = REMOTE_DELIVERIES_ADDRESS
     """The contract's own address."""
 
-    def mend(self) -> None:
-        """It answers again."""
-        self.fails = 0.0
+    def clear_faults(self) -> None:
+        """Stop injecting request failures."""
+        self.failure_rate = 0.0
 
-    async def terms(self) -> RemoteTerms:
-        """What the contract believes."""
-        self._answer()
+    async def terms(self) -> RemoteDeliveriesConfig:
+        """Return the contract's configuration: source chain, operator set, threshold and limits."""
+        self._maybe_fail()
         verifier = Address(bytes(ADDRESS_BYTES))
-        return RemoteTerms(self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS)
+        return RemoteDeliveriesConfig(
+            self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS
+        )
 
-    async def newest_table(self) -> ReferenceTimestamp:
-        """The stake table by which it judges now."""
-        self._answer()
+    async def latest_table_timestamp(self) -> ReferenceTimestamp:
+        """Return the reference timestamp of the operator table that the contract currently verifies against."""
+        self._maybe_fail()
         return self._table_time()
 
     async def is_delivered(
@@ -89,128 +96,136 @@ class SecondChain:
         workflow_id: WorkflowId,
         phase_index: PhaseIndex,
         number: int,
-        named: NamedConsumer | None = None,
+        named: ConsumerRegistration | None = None,
     ) -> bool:
         """Return True if the result was delivered. No simulation replaces a consumer, so `named` changes nothing."""
-        self._answer()
-        return (workflow_id, phase_index, number) in self.acted
+        self._maybe_fail()
+        return (workflow_id, phase_index, number) in self.delivered
 
     async def prepare(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery."""
-        self._answer()
+        self._maybe_fail()
         try:
-            effect, _ = self._judged(report, certificate)
+            delivery_key, _ = self._verify_report(report, certificate)
         except RevertedError as error:
             raise ChainError(error.reason, error.detail) from error
-        if effect in self.acted:
-            return DeliveryRefusal(Refused.DELIVERED, "it has acted on the result")
+        if delivery_key in self.delivered:
+            return DeliveryRefusal(RefusalOutcome.DELIVERED, "the result has already been delivered")
         data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
         return DeliverReport(self.address, data, execution_id=execution_id)
 
     async def send(self, call: Call, *_: object) -> Receipt:
         """Mine the call. Raises RevertedError, and ChainError while the chain is down."""
-        self._answer()
+        self._maybe_fail()
         assert isinstance(call, DeliverReport)
         try:
             report, certificate = load_contract("RemoteDeliveries").arguments("deliver", call.data)
-            effect, told = self._judged(report, certificate)
+            delivery_key, result = self._verify_report(report, certificate)
         except ValueError as error:
-            raise refusal("VerificationFailed") from error
-        if effect in self.acted:
-            raise refusal("AlreadyDelivered")
-        self.acted[effect] = told
-        self.witness.counts.elsewhere += 1
-        if self._held().get(effect) != told:
-            self.witness.broken(
-                f"The second chain acted on {told.hex()[:16]}, which the first does not hold."
+            raise revert_error("VerificationFailed") from error
+        if delivery_key in self.delivered:
+            raise revert_error("AlreadyDelivered")
+        self.delivered[delivery_key] = result
+        self.checker.counts.delivered_cross_chain += 1
+        if self._source_results().get(delivery_key) != result:
+            self.checker.report_violation(
+                f"The destination chain accepted result {result.hex()[:16]}, which does not exist on the source chain."
             )
         return Receipt(NO_TRANSACTION, BlockNumber(0), True, GAS_USED, 1, ())
 
     def missing(self) -> list[str]:
-        """Results that the first chain holds, and on which nobody has acted here."""
+        """List the source chain's results that have not been delivered to this chain."""
         return [
             f"phase {index} of execution {number}"
-            for _, index, number in sorted(self._held().keys() - self.acted.keys())
+            for _, index, number in sorted(self._source_results().keys() - self.delivered.keys())
         ]
 
-    def _held(self) -> dict[Effect, bytes]:
-        """The results on the first chain for which a consumer is named here."""
+    def _source_results(self) -> dict[DeliveryKey, bytes]:
+        """Return the source chain's results that have a consumer on this chain."""
         state = self.ledger.newest.state
         return {
             (execution.workflow_id, index, number): phase.completed.result
             for number, execution in enumerate(state.executions.values(), start=1)
             for index, phase in execution.phases.items()
             if phase.completed is not None
-            and (execution.workflow_id, index, ELSEWHERE) in self.ledger.remote_consumers
+            and (execution.workflow_id, index, DESTINATION_CHAIN_ID) in self.ledger.remote_consumers
         }
 
-    def _judged(self, report: bytes, certificate: bytes) -> tuple[Effect, bytes]:
-        """Which effect the report has, and the result. Raises RevertedError where the contract does, and ValueError for
-        bytes that are no report or certificate."""
-        (told,) = load_contract("Reports").answer("reportOf", report)
-        state, home = self.ledger.newest.state, self.ledger.home
+    def _verify_report(self, report: bytes, certificate: bytes) -> tuple[DeliveryKey, bytes]:
+        """Verify a report and return its delivery key and result.
+
+        Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
+        """
+        (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
+        state, machine_settings = self.ledger.newest.state, self.ledger.home
         newest, signed = self._table_time(), Certificate.decode(certificate)
         now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
         if now > expires_at:
-            raise refusal("ReportExpired", expires_at)
-        expiring = expiring_report_id(report_id(self.operator_set, told), expires_at)
-        which = report_slot(home.chain_id, REPORTS, expiring, newest)
-        about = message_hash(
-            which.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
+            raise revert_error("ReportExpired", expires_at)
+        expiring = expiring_report_id(report_id(self.operator_set, decoded_report), expires_at)
+        slot_key = report_slot(machine_settings.chain_id, REPORTS, expiring, newest)
+        signed_hash = message_hash(
+            slot_key.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
         )
-        require_about(signed, newest, about)
-        require_quorum(*verified_weights(state, self.operator_set, signed, now, home.backend), THRESHOLD)
-        _, number, workflow, *_, index, _, _, result = told[3]
+        require_certificate_matches(signed, newest, signed_hash)
+        require_quorum(
+            *verified_weights(state, self.operator_set, signed, now, machine_settings.backend), THRESHOLD
+        )
+        _, number, workflow, *_, index, _, _, result = decoded_report[3]
         return (WorkflowId(workflow), PhaseIndex(index), number), result
 
     def _table_time(self) -> ReferenceTimestamp:
         return self.ledger.newest.state.tables[self.operator_set][-1].reference_timestamp
 
-    def _answer(self) -> None:
-        if self.random.random() < self.fails:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {ELSEWHERE}: no answer.")
+    def _maybe_fail(self) -> None:
+        if self.random.random() < self.failure_rate:
+            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {DESTINATION_CHAIN_ID} did not respond.")
 
 
 @dataclass(slots=True)
-class LyingCaller:
-    """An aggregator that changes what it brings, and has operators asked for what the first chain does not hold."""
+class ByzantineRelayer:
+    """A Byzantine aggregator's cross-chain behavior: it corrupts reports and requests signatures for fake results."""
 
-    chain: SecondChain
+    chain: SimulatedDestinationChain
     random: Random
 
     async def send(self, call: Call, *_: object) -> Receipt:
-        """Bring it as it is, or changed in one byte."""
+        """Send the call, corrupting one byte of a report delivery half of the time."""
         if isinstance(call, DeliverReport) and self.random.random() < 0.5:
-            call = replace(call, data=wrong(call.data))
+            call = replace(call, data=corrupt_result(call.data))
         return await self.chain.send(call)
 
     def report_request(self, request: PhaseRequest) -> ReportRequest | None:
         """Build the request for a phase's report, final or not. A phase without a result gets an invented one."""
-        state, home = self.chain.ledger.newest.state, self.chain.ledger.home
-        about = request.slot.execution_id, request.slot.phase_index
-        if about[0] not in state.executions or about not in state.openings:
+        state, machine_settings = self.chain.ledger.newest.state, self.chain.ledger.home
+        phase_key = request.slot.execution_id, request.slot.phase_index
+        if phase_key[0] not in state.executions or phase_key not in state.attempt_starts:
             return None
-        completed = state.executions[about[0]].phase(about[1]).completed
+        completed = state.executions[phase_key[0]].phase(phase_key[1]).completed
         result = b"invented" if completed is None else completed.result
         try:
-            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *about, result)
+            report = encode_report(
+                state, self.chain.ledger.remote_consumers, DESTINATION_CHAIN_ID, *phase_key, result
+            )
         except RevertedError:
             return None
-        (told,) = load_contract("Reports").answer("reportOf", report)
+        (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
         operator_set, newest = self.chain.operator_set, self.chain.ledger.newest.state.tables
-        which = report_id(operator_set, told)
+        report_key = report_id(operator_set, decoded_report)
         timestamp = newest[operator_set][-1].reference_timestamp
-        slot = report_slot(home.chain_id, REPORTS, which, timestamp)
-        number = number_of(state, about[0])
-        return ReportRequest(slot, operator_set, ELSEWHERE, *about, number, result, (), request.aggregator)
+        slot = report_slot(machine_settings.chain_id, REPORTS, report_key, timestamp)
+        number = number_of(state, phase_key[0])
+        return ReportRequest(
+            slot, operator_set, DESTINATION_CHAIN_ID, *phase_key, number, result, (), request.aggregator
+        )
 
 
-def consumers_there(
+def destination_consumers(
     workflows: tuple[WorkflowId, ...],
 ) -> dict[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]:
-    """Somebody there wants the first result of each workflow."""
+    """Configure a destination-chain consumer for the first phase of each workflow."""
     account = Address(b"\xc5" * ADDRESS_BYTES)
-    named = Consumer(account, chain_id=ELSEWHERE, confirmations=CONFIRMATIONS)
-    return {(one, PhaseIndex(0), ELSEWHERE): named for one in workflows}
+    named = Consumer(account, chain_id=DESTINATION_CHAIN_ID, confirmations=CONFIRMATIONS)
+    return {(workflow_id, PhaseIndex(0), DESTINATION_CHAIN_ID): named for workflow_id in workflows}

@@ -1,4 +1,4 @@
-"""Runs one simulation: faults first, then a calm time, then the final checks."""
+"""Runs one simulation: a period of heavy faults, a calm period with only brief faults, and the final checks."""
 
 import asyncio
 import logging
@@ -10,35 +10,34 @@ from typing import Any
 
 import structlog
 
-from hourglass.devtools.simulator.faults import mend, strike
+from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import Counts
 from hourglass.devtools.simulator.network import SimulatedNetwork
-from hourglass.devtools.simulator.plan import InjectedFault, Plan, pinpricks, schedule
-from hourglass.devtools.simulator.schedules import Services
-from hourglass.devtools.simulator.second_chain import SecondChain
-from hourglass.devtools.simulator.workflows import TIMEOUT_S, works
+from hourglass.devtools.simulator.plan import InjectedFault, Plan, brief_faults, schedule
+from hourglass.devtools.simulator.schedules import SimulatedSchedules
+from hourglass.devtools.simulator.second_chain import SimulatedDestinationChain
+from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
 from hourglass.workflow.identifiers import ExecutionId
 
-STORM_S = 36.0
-"""The least duration of the faults."""
-EVERY_S = 12.0
-"""The time between two executions."""
+MIN_FAULT_PERIOD_S = 36.0
+"""Minimum duration of the period of heavy faults."""
+EXECUTION_INTERVAL_S = 12.0
+"""Interval between the starts of two executions."""
 CALM_SHARE = 4
-"""One in this many executions starts in the calm time, and must complete."""
+"""One in this many executions starts in the calm period and is required to complete."""
 ATTEMPTS, DEPTH = 3, 4
-"""The most attempts of a phase, and the longest chain of dependent phases."""
-LIMIT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
-"""Every execution must have ended by then, at least by its deadlines."""
+"""The maximum number of attempts per phase, and the length of the longest chain of dependent phases."""
+EXECUTION_TIMEOUT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
+"""Time limit for every execution to end, whether by completing or by timing out."""
 
 
-DELIVERED_S = 900.0
-"""Consumers must have acted on all results by then. Failed deliveries are retried with doubling pauses, so it takes at
-most as long as the consumer failed."""
+DELIVERY_TIMEOUT_S = 900.0
+"""Time limit for all deliveries. Retries use exponential backoff, so recovery takes at most as long as the outage."""
 
 
-SERVED_S = 900.0
-"""Everything due must have been started by then. Failures are retried with doubling pauses."""
+SCHEDULE_TIMEOUT_S = 900.0
+"""Time limit for schedules to start all due executions. Failed starts are retried with exponential backoff."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,46 +56,49 @@ class SeedResult:
 
     @property
     def ok(self) -> bool:
-        """Whether every guarantee was kept."""
+        """True if no invariant was violated."""
         return not self.violations
 
 
 def simulate(
     plan: Plan, seed: int, only: Collection[int] | None = None, keep_trace: bool = False
 ) -> SeedResult:
-    """Run one seed. `only`: the numbers of the faults to apply; None: all.
+    """Run one seed. `only` selects faults by number; None injects all of them.
 
-    Liars always lie, unless `plan.faults` excludes them. Uses no clock, file, socket or process.
+    Byzantine nodes are active regardless of `only`, unless `plan.faults` excludes them. The simulation runs on virtual
+    time and uses no files, sockets or subprocesses.
     """
     executions = executions_for(plan, seed)
     calm = max(1, executions // CALM_SHARE)
-    storm_s = max(STORM_S, (executions - calm) * EVERY_S)
-    faults = tuple(one for one in schedule(plan, seed, storm_s) if only is None or one.number in only)
+    storm_s = max(MIN_FAULT_PERIOD_S, (executions - calm) * EXECUTION_INTERVAL_S)
+    faults = tuple(fault for fault in schedule(plan, seed, storm_s) if only is None or fault.number in only)
 
     async def storm(world: SimulatedNetwork) -> None:
         await _run(world, faults, storm_s, executions - calm, calm)
 
-    return play(plan, seed, storm, faults, keep_trace)
+    return run_scenario(plan, seed, storm, faults, keep_trace)
 
 
 def executions_for(plan: Plan, seed: int) -> int:
-    """The number of executions for this many phases: the workflows alternate, and both faults and calm need at least
-    one."""
+    """Return the number of executions needed to reach `plan.phases`, cycling through the workflows.
+
+    The minimum is two: one for the period of heavy faults and one for the calm period.
+    """
     count = phases = 0
     while phases < plan.phases or count < 2:
-        phases += len(works()[(seed + count) % len(works())].definition.phases)
+        phases += len(main_workflows()[(seed + count) % len(main_workflows())].definition.phases)
         count += 1
     return count
 
 
 Scenario = Callable[[SimulatedNetwork], Awaitable[None]]
-"""The events of a simulation. Nodes that it starts are stopped afterwards."""
+"""A coroutine function that drives a simulation. Any nodes that it starts are stopped afterwards."""
 
 
-def play(
+def run_scenario(
     plan: Plan, seed: int, script: Scenario, faults: tuple[InjectedFault, ...] = (), keep_trace: bool = False
 ) -> SeedResult:
-    """Create a network, run the scenario, and return the result. `faults`: the names for the result."""
+    """Build a network, run the scenario, and return the result. `faults` is only copied into the result."""
     world = SimulatedNetwork.build(plan, seed, keep_trace)
     began = process_time()
     ended_at = 0.0
@@ -104,33 +106,33 @@ def play(
     async def main() -> None:
         nonlocal ended_at
         loop = asyncio.get_running_loop()
-        others = [loop.create_task(world.mine_for_ever()), loop.create_task(world.back_up_for_ever())]
+        others = [loop.create_task(world.mine_forever()), loop.create_task(world.back_up_forever())]
         try:
             await script(world)
             ended_at = loop.time()
         finally:
             for node in world.nodes:
                 await node.stop()
-            for one in others:
-                one.cancel()
+            for task in others:
+                task.cancel()
             ends = await asyncio.gather(*others, return_exceptions=True)
         for end in ends:
             if isinstance(end, Exception):
-                raise end  # without blocks or backups the simulation would be too easy
+                raise end  # a run without mining or backups could pass without testing anything
 
-    with _listening(world):
+    with _capture_internal_errors(world):
         try:
             run_simulated(main, seed)
         except DeadlockError as error:
-            world.witness.broken(f"It made no progress: {error}")
+            world.checker.report_violation(f"The simulation made no progress: {error}")
     return SeedResult(
         seed,
         plan,
         faults,
-        tuple(world.witness.violations),
+        tuple(world.checker.violations),
         world.trace.digest,
         tuple(world.trace.lines),
-        world.witness.counts,
+        world.checker.counts,
         ended_at,
         process_time() - began,
     )
@@ -141,56 +143,58 @@ async def _run(
 ) -> None:
     for node in world.nodes:
         node.start()
-    happening = []
+    background_tasks = []
     if world.services is not None:
-        happening.append(asyncio.create_task(world.services.happen()))
+        background_tasks.append(asyncio.create_task(world.services.emit_events()))
     if world.workloads is not None:
-        happening.append(asyncio.create_task(world.workloads.run(lambda: world.looked("task"))))
+        background_tasks.append(
+            asyncio.create_task(world.workloads.run(lambda: world.on_chain_changed("task")))
+        )
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
-            storm.create_task(_strike_in_time(world, fault))
+            storm.create_task(_inject_when_due(world, fault))
         for number in range(stormy):
-            storm.create_task(_execute_at(world, number * min(EVERY_S, storm_s / stormy)))
+            storm.create_task(_execute_at(world, number * min(EXECUTION_INTERVAL_S, storm_s / stormy)))
         await asyncio.sleep(storm_s)
-    mend(world)
-    # All killed nodes are running again, and transactions sent during the faults had their chance.
+    clear_faults(world)
+    # Wait until all killed nodes have restarted and transactions sent during the faults have had time to be mined.
     await asyncio.sleep(SETTLE_S)
-    calm_since = world.now if faults else world.began
+    calm_since = world.now if faults else world.started_at
     must_complete = [await world.execute() for _ in range(calm)]
-    pricking = asyncio.get_running_loop().create_task(_prick(world))
+    brief_fault_task = asyncio.get_running_loop().create_task(_inject_brief_faults(world))
     try:
         await until_ended(world, must_complete)
     finally:
-        pricking.cancel()
-        await asyncio.gather(pricking, return_exceptions=True)
-        # Otherwise a present short fault would last for ever.
-        mend(world)
-    await asyncio.gather(*happening)
+        brief_fault_task.cancel()
+        await asyncio.gather(brief_fault_task, return_exceptions=True)
+        # Cancelling the task may have left a brief fault active.
+        clear_faults(world)
+    await asyncio.gather(*background_tasks)
     if world.services is not None:
-        await until_served(world, world.services)
+        await wait_for_schedules(world, world.services)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
     await until_ended(world)
-    await _wait_while(world.open_tasks, LIMIT_S)
+    await _wait_while(world.open_tasks, EXECUTION_TIMEOUT_S)
     await until_delivered(world)
     if world.second is not None:
-        await until_reported(world, world.second)
-    world.witness.check_ended(must_complete)
-    world.witness.check_liveness(calm_since)
+        await wait_for_cross_chain_deliveries(world, world.second)
+    world.checker.check_ended(must_complete)
+    world.checker.check_liveness(calm_since)
 
 
-async def _prick(world: SimulatedNetwork) -> None:
-    for fault in pinpricks(world.plan, world.seed):
+async def _inject_brief_faults(world: SimulatedNetwork) -> None:
+    for fault in brief_faults(world.plan, world.seed):
         await asyncio.sleep(fault.at_s)
-        await strike(world, fault)
+        await inject_fault(world, fault)
 
 
 SETTLE_S = 45.0
 """Longer than any fault, so that every killed node runs again."""
 
 
-async def _strike_in_time(world: SimulatedNetwork, fault: InjectedFault) -> None:
+async def _inject_when_due(world: SimulatedNetwork, fault: InjectedFault) -> None:
     await asyncio.sleep(fault.at_s)
-    await strike(world, fault)
+    await inject_fault(world, fault)
 
 
 async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
@@ -199,33 +203,36 @@ async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
 
 
 async def until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
-    """Wait for the end of these executions, or of all, at most until their limit."""
-    await _wait_while(lambda: any(chosen is None or one in chosen for one in world.running()), LIMIT_S)
+    """Wait up to `EXECUTION_TIMEOUT_S` for the chosen executions to end, or for all executions if `chosen` is None."""
+    await _wait_while(
+        lambda: any(chosen is None or execution_id in chosen for execution_id in world.running()),
+        EXECUTION_TIMEOUT_S,
+    )
 
 
-async def until_served(world: SimulatedNetwork, services: Services) -> None:
-    """Wait until schedules have nothing due and owe nothing, at most until the limit."""
+async def wait_for_schedules(world: SimulatedNetwork, services: SimulatedSchedules) -> None:
+    """Wait, up to a time limit, until the schedules have ended and all their due executions have run."""
 
     def is_busy() -> object:
         is_early = world.ledger.head.timestamp < services.ends_at
-        return is_early or world.running() or world.witness.schedules.unserved()
+        return is_early or world.running() or world.checker.schedules.pending_starts()
 
-    await _wait_while(is_busy, SERVED_S)
+    await _wait_while(is_busy, SCHEDULE_TIMEOUT_S)
 
 
 async def until_delivered(world: SimulatedNetwork) -> None:
-    """Wait until consumers have acted on all results, at most until the limit."""
-    await _wait_while(world.witness.undelivered, DELIVERED_S)
+    """Wait, up to a time limit, until all results have been delivered to their consumers."""
+    await _wait_while(world.checker.undelivered, DELIVERY_TIMEOUT_S)
 
 
-async def until_reported(world: SimulatedNetwork, second: SecondChain) -> None:
-    """Wait until the second chain has acted on all results, and check that it has."""
-    if not await _wait_while(second.missing, DELIVERED_S):
-        world.witness.broken(f"The second chain never acted on {', '.join(second.missing())}.")
+async def wait_for_cross_chain_deliveries(world: SimulatedNetwork, second: SimulatedDestinationChain) -> None:
+    """Wait until all results have been delivered to the destination chain. Report a violation on timeout."""
+    if not await _wait_while(second.missing, DELIVERY_TIMEOUT_S):
+        world.checker.report_violation(f"The destination chain never received {', '.join(second.missing())}.")
 
 
 async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:
-    """False if the limit was reached."""
+    """Wait until `is_pending` returns a false value. Return False on timeout."""
     try:
         async with asyncio.timeout(limit_s):
             while is_pending():
@@ -235,26 +242,26 @@ async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:
     return True
 
 
-NEVER = (
+FORBIDDEN_LOG_EVENTS = (
     "a duty failed",
     "a report failed",
     "a session failed",
     "a delivery failed",
     "deliveries failed and start again",
 )
-"""Messages that no production node may ever log: internal errors that it survived."""
+"""Log events that indicate an internal error in a node. Logging any of them counts as a violation."""
 
 
 @contextmanager
-def _listening(world: SimulatedNetwork) -> Iterator[None]:
-    """Collects the nodes' internal errors. Their other logs are dropped."""
+def _capture_internal_errors(world: SimulatedNetwork) -> Iterator[None]:
+    """Report the nodes' logged internal errors as violations, and discard all other log output."""
 
     def hear(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> str:
-        if event.get("event") in NEVER:
-            # Exception groups are drawn with lines; the last one has the innermost error.
+        if event.get("event") in FORBIDDEN_LOG_EVENTS:
+            # Strip the box drawing of exception groups. The last line holds the innermost error.
             words = [line.strip(" |+-") for line in str(event.get("exception", "")).splitlines()]
             last = next(filter(None, reversed(words)), "")
-            world.witness.broken(f"A node logged: {event['event']}: {last}")
+            world.checker.report_violation(f"A node logged: {event['event']}: {last}")
         raise structlog.DropEvent
 
     before = structlog.get_config()

@@ -1,12 +1,12 @@
-"""The state of one rule's alerts: pending, firing or resolved, and what the webhook knows. Pure.
+"""Tracks the state of one rule's alerts (pending, firing or resolved) and which of them the webhook has received.
 
-A condition must hold for the rule's `after_s` before its alert fires, and be false for as long before the alert is
-resolved. Notices of one rule are at least as far apart. So a flapping condition is reported once, and a hundred
-operators that fail one by one cause only a few notices.
+An alert fires after its condition has held for the rule's `after_s`, and resolves after the condition has been false
+for the same time. Notifications for one rule are also at least `after_s` apart. A flapping condition is therefore
+reported once, and a hundred operators that fail in sequence cause only a few notifications.
 
-There is no queue: `offer` compares the present state with what was sent, so that a webhook that was down gets the
-present state. An answer may be lost after the notice has arrived, so everything offered may have been received, and its
-end is reported.
+There is no queue. Each notification is built by comparing the current state with what was last sent, so a webhook that
+was down receives the current state. A notification may arrive even though its response is lost, so every alert that was
+ever sent is also reported as resolved.
 """
 
 import re
@@ -20,39 +20,39 @@ from hourglass.errors import HourglassError
 from hourglass.monitoring.alerts.expressions import Labels, MetricHistory
 from hourglass.monitoring.alerts.rules import Rule
 
-REPEAT_S = 4 * 3_600
-"""How often a firing alert is repeated, as with Alertmanager."""
+REPEAT_INTERVAL_S = 4 * 3_600
+"""Interval at which a firing alert is sent again. It matches Alertmanager's default."""
 
 CauseOf = Callable[[str, str], HourglassError | None]
-"""The cause of an alert with this label, by name and value; None: unknown."""
+"""Takes a label's name and value, and returns the error behind an alert with that label, or None if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """One alert. Times are in seconds since 1970."""
+    """The state of one alert. Times are Unix timestamps."""
 
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
     since: float
-    """When its condition became true."""
-    held_at: float
-    """When its condition was last true."""
+    """The time at which the alert's condition became true."""
+    last_true_at: float
+    """The last time at which the alert's condition was true."""
     fired_at: float | None = None
-    over_at: float | None = None
+    resolved_at: float | None = None
 
     @property
-    def fires(self) -> bool:
-        """Whether it fires."""
-        return self.fired_at is not None and self.over_at is None
+    def is_firing(self) -> bool:
+        """True if the alert has fired and has not been resolved."""
+        return self.fired_at is not None and self.resolved_at is None
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
-    """One rule's alerts for one notice."""
+class Notification:
+    """The firing and resolved alerts of one rule, sent to the webhook in one request."""
 
     firing: Mapping[Labels, Alert]
-    over: Mapping[Labels, Alert]
-    """The resolved ones, of those that may have been reported as firing."""
+    resolved: Mapping[Labels, Alert]
+    """Resolved alerts that the webhook may have received as firing."""
 
 
 @dataclass(slots=True)
@@ -63,75 +63,75 @@ class AlertGroup:
     node: Mapping[str, str]
     """The labels that identify the node."""
     alerts: dict[Labels, Alert] = field(default_factory=dict)
-    _offered: frozenset[Labels] = frozenset()
-    """Alerts that the webhook may know as firing."""
-    _told: frozenset[Labels] = frozenset()
-    """Alerts that the webhook certainly knows as firing."""
-    _told_at: float = float("-inf")
+    _sent: frozenset[Labels] = frozenset()
+    """Alerts that were sent as firing, whether or not the webhook confirmed receipt."""
+    _acknowledged: frozenset[Labels] = frozenset()
+    """Alerts that the webhook has confirmed receiving as firing."""
+    _acknowledged_at: float = float("-inf")
 
-    def look(self, numbers: MetricHistory, cause_of: CauseOf) -> None:
-        """Update the alerts from the present metrics."""
-        now, held = numbers.now, self.rule.condition.evaluate(numbers)
+    def evaluate(self, metrics: MetricHistory, cause_of: CauseOf) -> None:
+        """Evaluate the rule on the current metrics and update the state of its alerts."""
+        now, held = metrics.now, self.rule.condition.evaluate(metrics)
         for labels, value in held.items():
             known = self.alerts.get(labels)
             alert = Alert(
-                *self._said(labels, value, cause_of),
+                *self._labels_and_annotations(labels, value, cause_of),
                 since=now if known is None else known.since,
-                held_at=now,
+                last_true_at=now,
                 fired_at=None if known is None else known.fired_at,
             )
             if alert.fired_at is None and now - alert.since >= self.rule.after_s:
                 alert = replace(alert, fired_at=now)
             self.alerts[labels] = alert
         for labels in self.alerts.keys() - held.keys():
-            self._fade(labels, now)
+            self._resolve_if_cleared(labels, now)
 
-    def _fade(self, labels: Labels, now: float) -> None:
+    def _resolve_if_cleared(self, labels: Labels, now: float) -> None:
         alert = self.alerts[labels]
-        if alert.fires and now - alert.held_at >= self.rule.after_s:
-            alert = self.alerts[labels] = replace(alert, over_at=now)
-        if not alert.fires and labels not in self._offered:
+        if alert.is_firing and now - alert.last_true_at >= self.rule.after_s:
+            alert = self.alerts[labels] = replace(alert, resolved_at=now)
+        if not alert.is_firing and labels not in self._sent:
             del self.alerts[labels]
 
-    def _said(
-        self, own: Labels, value: float, cause_of: CauseOf
+    def _labels_and_annotations(
+        self, series_labels: Labels, value: float, cause_of: CauseOf
     ) -> tuple[Mapping[str, str], Mapping[str, str]]:
-        """The alert's labels and annotations."""
+        """Build an alert's labels and annotations."""
         rule = self.rule
-        labels = {**self.node, **dict(own), "alertname": rule.name, "severity": rule.severity.value}
+        labels = {**self.node, **dict(series_labels), "alertname": rule.name, "severity": rule.severity.value}
         annotations = {
-            "summary": filled(rule.summary, labels, value),
-            "description": filled(rule.remedy, labels, value),
+            "summary": render_template(rule.summary, labels, value),
+            "description": render_template(rule.remedy, labels, value),
         }
-        for cause in filter(None, (cause_of(*label) for label in sorted(own))):
+        for cause in filter(None, (cause_of(*label) for label in sorted(series_labels))):
             annotations["reason"] = f"{cause.reason.code}: {cause}"
         return labels, annotations
 
-    def offer(self, now: float) -> Notice | None:
-        """The next notice to send, before any other; None: nothing to send."""
-        firing = {labels: alert for labels, alert in self.alerts.items() if alert.fires}
-        over = {labels: self.alerts[labels] for labels in self._offered - firing.keys()}
-        silent_s = now - self._told_at
-        has_news = over or firing.keys() != self._told
-        if silent_s < self.rule.after_s or not (has_news or (firing and silent_s >= REPEAT_S)):
+    def next_notification(self, now: float) -> Notification | None:
+        """Return the next notification to send, or None if none is due."""
+        firing = {labels: alert for labels, alert in self.alerts.items() if alert.is_firing}
+        over = {labels: self.alerts[labels] for labels in self._sent - firing.keys()}
+        silent_s = now - self._acknowledged_at
+        has_changes = over or firing.keys() != self._acknowledged
+        if silent_s < self.rule.after_s or not (has_changes or (firing and silent_s >= REPEAT_INTERVAL_S)):
             return None
-        self._offered |= firing.keys()
-        return Notice(firing, over)
+        self._sent |= firing.keys()
+        return Notification(firing, over)
 
-    def told(self, notice: Notice, now: float) -> None:
-        """The webhook has accepted the notice."""
-        self._offered = self._told = frozenset(notice.firing)
-        self._told_at = now
-        for labels in notice.over:
-            if not self.alerts[labels].fires:
+    def acknowledge(self, notice: Notification, now: float) -> None:
+        """Record that the webhook has accepted the notification."""
+        self._sent = self._acknowledged = frozenset(notice.firing)
+        self._acknowledged_at = now
+        for labels in notice.resolved:
+            if not self.alerts[labels].is_firing:
                 del self.alerts[labels]
 
 
-PLACE = re.compile(r"\{\{ \$(?:labels\.(?P<label>\w+)|value(?: \| (?P<form>\w+))?) \}\}")
+PLACEHOLDER = re.compile(r"\{\{ \$(?:labels\.(?P<label>\w+)|value(?: \| (?P<form>\w+))?) \}\}")
 DAY_S = 86_400
 
 
-def _duration(seconds: float) -> str:
+def _humanize_duration(seconds: float) -> str:
     if abs(seconds) < 60:
         return f"{seconds:.4g}s"
     sign, left = "-" if seconds < 0 else "", int(abs(seconds))
@@ -143,43 +143,43 @@ def _duration(seconds: float) -> str:
     return sign + " ".join(f"{size}{unit}" for size, unit in parts[first:])
 
 
-FORMS: Mapping[str | None, Callable[[float], str]] = {
+VALUE_FORMATTERS: Mapping[str | None, Callable[[float], str]] = {
     None: lambda value: f"{value:.6g}",
     "humanizePercentage": lambda value: f"{value * 100:.4g}%",
-    "humanizeDuration": _duration,
+    "humanizeDuration": _humanize_duration,
 }
 
 
-def filled(text: str, labels: Mapping[str, str], value: float) -> str:
-    """The text with these labels and this value."""
+def render_template(text: str, labels: Mapping[str, str], value: float) -> str:
+    """Substitute the labels and the value into a Prometheus-style alert template."""
 
-    def said(place: re.Match[str]) -> str:
-        name = place["label"]
-        return FORMS[place["form"]](value) if name is None else labels.get(name, "")
+    def substitute(placeholder: re.Match[str]) -> str:
+        name = placeholder["label"]
+        return VALUE_FORMATTERS[placeholder["form"]](value) if name is None else labels.get(name, "")
 
-    return PLACE.sub(said, text)
+    return PLACEHOLDER.sub(substitute, text)
 
 
 VERSION = "4"
 RECEIVER = "hourglass"
-NOT_OVER = "0001-01-01T00:00:00Z"
+ZERO_TIME = "0001-01-01T00:00:00Z"
 """Go's zero time: Alertmanager's end time of a firing alert."""
 GROUPED_BY = ("alertname", "instance")
 FNV_OFFSET, FNV_PRIME, FNV_BITS = 0xCBF29CE484222325, 0x100000001B3, 64
-"""FNV-1a, http://www.isthe.com/chongo/tech/comp/fnv/"""
+"""Parameters of the 64-bit FNV-1a hash: http://www.isthe.com/chongo/tech/comp/fnv/"""
 SEPARATOR = b"\xff"
-"""Never occurs in UTF-8."""
+"""Separates label names and values in a fingerprint. This byte never occurs in UTF-8."""
 
 
-def body(notice: Notice) -> dict[str, Any]:
-    """The notice as Prometheus' Alertmanager posts it (webhook version 4), so that its receivers work here, too.
+def webhook_payload(notice: Notification) -> dict[str, Any]:
+    """Build the JSON body of a notification in Alertmanager's webhook format (version 4), so existing receivers work.
 
-    The notice must have an alert.
+    The notification must contain at least one alert.
     """
     alerts = sorted(
-        (*notice.firing.values(), *notice.over.values()), key=lambda one: sorted(one.labels.items())
+        (*notice.firing.values(), *notice.resolved.values()), key=lambda alert: sorted(alert.labels.items())
     )
-    common = _common(one.labels for one in alerts)
+    common = _common_items(alert.labels for alert in alerts)
     group = {name: common[name] for name in GROUPED_BY if name in common}
     named = ", ".join(f'{name}="{value}"' for name, value in group.items())
     return {
@@ -190,26 +190,26 @@ def body(notice: Notice) -> dict[str, Any]:
         "receiver": RECEIVER,
         "groupLabels": group,
         "commonLabels": common,
-        "commonAnnotations": _common(one.annotations for one in alerts),
+        "commonAnnotations": _common_items(alert.annotations for alert in alerts),
         "externalURL": "",
-        "alerts": [_alert(one) for one in alerts],
+        "alerts": [_alert_payload(alert) for alert in alerts],
     }
 
 
-def _alert(alert: Alert) -> dict[str, Any]:
+def _alert_payload(alert: Alert) -> dict[str, Any]:
     return {
-        "status": _status(alert.fires),
+        "status": _status(alert.is_firing),
         "labels": dict(alert.labels),
         "annotations": dict(alert.annotations),
-        "startsAt": _time(alert.fired_at or alert.since),
-        "endsAt": NOT_OVER if alert.over_at is None else _time(alert.over_at),
+        "startsAt": _format_time(alert.fired_at or alert.since),
+        "endsAt": ZERO_TIME if alert.resolved_at is None else _format_time(alert.resolved_at),
         "generatorURL": "",
         "fingerprint": fingerprint(alert.labels),
     }
 
 
 def fingerprint(labels: Mapping[str, str]) -> str:
-    """A hash of the labels, the same after a restart, and the same as Prometheus'."""
+    """Return a hash of the labels that is stable across restarts and equals Prometheus's fingerprint."""
     found = FNV_OFFSET
     for name, value in sorted(labels.items()):
         for byte in name.encode() + SEPARATOR + value.encode() + SEPARATOR:
@@ -221,9 +221,13 @@ def _status(fires: bool) -> str:
     return "firing" if fires else "resolved"
 
 
-def _time(seconds: float) -> str:
+def _format_time(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
-def _common(each: Iterable[Mapping[str, str]]) -> dict[str, str]:
-    return dict(sorted(reduce(lambda one, other: dict(one.items() & other.items()), map(dict, each)).items()))
+def _common_items(label_sets: Iterable[Mapping[str, str]]) -> dict[str, str]:
+    return dict(
+        sorted(
+            reduce(lambda common, other: dict(common.items() & other.items()), map(dict, label_sets)).items()
+        )
+    )

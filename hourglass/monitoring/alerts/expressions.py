@@ -1,8 +1,8 @@
-"""Conditions of alerts: the part of Prometheus' language that the rules need.
+"""The subset of PromQL that the alert rules need.
 
-Each expression can be written for Prometheus (`str`) and evaluated here, so that conditions exist only once. As in
-Prometheus, an expression has a value for each combination of labels. A comparison keeps the left values for which it is
-true, and two sides are joined where their labels are equal.
+An expression can be rendered as PromQL with `str` and evaluated in process, so each condition is defined only once. As
+in Prometheus, an expression has one value per label set, a comparison keeps the left-hand values for which it is true,
+and binary operators match series with equal labels.
 """
 
 import operator
@@ -14,33 +14,33 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, ClassVar
 
 if TYPE_CHECKING:
-    # Settings are validated against the rules also in processes without Prometheus metrics.
+    # Imported for typing only: processes that export no metrics also validate their settings against the rules.
     from prometheus_client.metrics_core import Metric as Family
 
 Labels = frozenset[tuple[str, str]]
 Vector = Mapping[Labels, float]
 """One value per combination of labels."""
 
-KEPT_S = 3_600
-"""How long increases are kept: the longest window of any rule."""
-GRAIN_S = 30
-"""Increases within this time are merged, so that memory does not grow with the frequency of checks."""
+RETENTION_S = 3_600
+"""How long counter increases are retained. It equals the longest window of any rule."""
+RESOLUTION_S = 30
+"""Increases within this interval are merged, so that memory use does not grow with the evaluation frequency."""
 
 
 @dataclass(slots=True)
 class MetricHistory:
-    """The metrics of one node."""
+    """A node's current metric values and the recent increases of its counters."""
 
     now: float = 0.0
-    """When they were last read, in seconds since 1970."""
+    """The Unix timestamp of the last update."""
     _values: dict[str, dict[Labels, float]] = field(default_factory=dict)
-    _rises: dict[tuple[str, Labels], deque[tuple[float, float]]] = field(
+    _increases: dict[tuple[str, Labels], deque[tuple[float, float]]] = field(
         default_factory=lambda: defaultdict(deque)
     )
-    """Counters' increases: time and amount."""
+    """The time and amount of each counter's recent increases."""
 
     def update(self, families: "Iterable[Family]", now: float) -> None:
-        """Replace the metrics by the present ones."""
+        """Replace the stored values with the current metrics, and record the increases of counters."""
         before, self._values, self.now = self._values, defaultdict(dict), now
         for family in families:
             for sample in family.samples:
@@ -48,89 +48,91 @@ class MetricHistory:
                 self._values[sample.name][labels] = sample.value
                 if family.type == "counter":
                     known = before.get(sample.name, {}).get(labels, sample.value)
-                    self._note((sample.name, labels), sample.value - known)
+                    self._record_increase((sample.name, labels), sample.value - known)
 
     def value(self, name: str) -> Vector:
-        """A metric's values by label; empty if the node does not have it."""
+        """Return a metric's value for each label set. The result is empty if the node does not have the metric."""
         return self._values.get(name, {})
 
-    def rise(self, name: str, window_s: int) -> Vector:
-        """How much each counter has risen in this time, at most KEPT_S."""
+    def increase(self, name: str, window_s: int) -> Vector:
+        """Return each counter's increase over the last `window_s` seconds, which must not exceed `RETENTION_S`."""
         return {
-            labels: sum(by for at, by in self._rises.get((name, labels), ()) if at > self.now - window_s)
+            labels: sum(
+                amount for at, amount in self._increases.get((name, labels), ()) if at > self.now - window_s
+            )
             for labels in self.value(name)
         }
 
-    def _note(self, series: tuple[str, Labels], by: float) -> None:
-        if by > 0:
-            rises = self._rises[series]
-            if rises and self.now - rises[-1][0] < GRAIN_S:
-                at, so_far = rises.pop()
-                rises.append((at, so_far + by))
+    def _record_increase(self, series: tuple[str, Labels], amount: float) -> None:
+        if amount > 0:
+            increases = self._increases[series]
+            if increases and self.now - increases[-1][0] < RESOLUTION_S:
+                at, accumulated = increases.pop()
+                increases.append((at, accumulated + amount))
             else:
-                rises.append((self.now, by))
-        if series in self._rises:
-            rises = self._rises[series]
-            while rises and rises[0][0] <= self.now - KEPT_S:
-                rises.popleft()
+                increases.append((self.now, amount))
+        if series in self._increases:
+            increases = self._increases[series]
+            while increases and increases[0][0] <= self.now - RETENTION_S:
+                increases.popleft()
 
 
-NOWHERE: Labels = frozenset()
+NO_LABELS: Labels = frozenset()
 
 ARITHMETIC: Mapping[str, Callable[[float, float], float]] = {"+": operator.add, "-": operator.sub}
 COMPARISONS: Mapping[str, Callable[[float, float], bool]] = {"<": operator.lt, ">": operator.gt}
 
 
 class Expression(ABC):
-    """Combine expressions with Python's operators: `MetricSeries("a") - MetricSeries("b") > 20`."""
+    """A PromQL expression. Combine expressions with Python operators: `MetricSeries("a") - MetricSeries("b") > 20`."""
 
-    binds: ClassVar[int] = 4
+    precedence: ClassVar[int] = 4
     """The operator's precedence."""
     ignored: tuple[str, ...] = ()
-    """Labels that may differ on the other side."""
+    """Labels that are ignored when this expression is matched with the left-hand operand."""
 
     @abstractmethod
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The present values."""
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the expression's current value for each label set."""
 
     def __add__(self, other: "Expression | float") -> "Expression":
-        return Calculated("+", self, _expression(other))
+        return Arithmetic("+", self, _to_expression(other))
 
     def __radd__(self, other: float) -> "Expression":
-        return Calculated("+", Constant(other), self)
+        return Arithmetic("+", Constant(other), self)
 
     def __sub__(self, other: "Expression | float") -> "Expression":
-        return Calculated("-", self, _expression(other))
+        return Arithmetic("-", self, _to_expression(other))
 
     def __lt__(self, other: "Expression | float") -> "Expression":
-        return Compared("<", self, _expression(other))
+        return ComparisonExpression("<", self, _to_expression(other))
 
     def __gt__(self, other: "Expression | float") -> "Expression":
-        return Compared(">", self, _expression(other))
+        return ComparisonExpression(">", self, _to_expression(other))
 
     def __and__(self, other: "Expression") -> "Expression":
-        return Both("and", self, other)
+        return And("and", self, other)
 
     def __or__(self, other: "Expression") -> "Expression":
-        return Either("or", self, other)
+        return Or("or", self, other)
 
 
 @dataclass(frozen=True, slots=True)
 class MetricSeries(Expression):
-    """A metric of the node; `where` selects labels by regular expressions."""
+    """A metric selector. `where` maps label names to regular expressions that their values must match."""
 
     name: str
     where: Mapping[str, str] = field(default_factory=dict)
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The metric's values."""
-        return self.among(numbers.value(self.name))
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the metric's values whose labels match the selector."""
+        return self.select(metrics.value(self.name))
 
-    def among(self, values: Vector) -> Vector:
-        """The values with matching labels."""
-        return {labels: value for labels, value in values.items() if self._is_meant(dict(labels))}
+    def select(self, values: Vector) -> Vector:
+        """Return the entries of `values` whose labels match the selector."""
+        return {labels: value for labels, value in values.items() if self._matches(dict(labels))}
 
-    def _is_meant(self, labels: Mapping[str, str]) -> bool:
+    def _matches(self, labels: Mapping[str, str]) -> bool:
         return all(re.fullmatch(wanted, labels.get(name, "")) for name, wanted in self.where.items())
 
     def __str__(self) -> str:
@@ -140,18 +142,20 @@ class MetricSeries(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Increase(Expression):
-    """How much a counter has risen in the last seconds."""
+    """PromQL's `increase()`: how much a counter has grown in the last `window_s` seconds."""
 
     series: MetricSeries
     window_s: int
 
     def __post_init__(self) -> None:
-        if self.window_s > KEPT_S:
-            raise ValueError(f"increases are only kept for {KEPT_S} s")
+        if self.window_s > RETENTION_S:
+            raise ValueError(
+                f"window of {self.window_s} s is too long: counter increases are retained for only {RETENTION_S} s"
+            )
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """Prometheus extrapolates to the window's ends; here no data is missing."""
-        return self.series.among(numbers.rise(self.series.name, self.window_s))
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the exact increase. Unlike Prometheus, this does not extrapolate, because no samples are missing."""
+        return self.series.select(metrics.increase(self.series.name, self.window_s))
 
     def __str__(self) -> str:
         return f"increase({self.series}[{prometheus_duration(self.window_s)}])"
@@ -159,13 +163,13 @@ class Increase(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Constant(Expression):
-    """A number."""
+    """A scalar constant."""
 
     value: float
 
     def evaluate(self, _: MetricHistory) -> Vector:
-        """The number."""
-        return {NOWHERE: self.value}
+        """Return the constant as a value without labels."""
+        return {NO_LABELS: self.value}
 
     def __str__(self) -> str:
         return f"{self.value:g}"
@@ -173,11 +177,11 @@ class Constant(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Now(Expression):
-    """Seconds since 1970."""
+    """PromQL's `time()`: the current Unix timestamp."""
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """When the metrics were read."""
-        return {NOWHERE: numbers.now}
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the time of the last metrics update as a value without labels."""
+        return {NO_LABELS: metrics.now}
 
     def __str__(self) -> str:
         return "time()"
@@ -185,99 +189,106 @@ class Now(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Ignoring(Expression):
-    """The right side of an operator, joined with the left one regardless of these labels."""
+    """PromQL's `ignoring (...)`: a right-hand operand that is matched with the left one regardless of some labels."""
 
     inner: Expression
     ignored: tuple[str, ...]
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The inner values."""
-        return self.inner.evaluate(numbers)
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the values of the wrapped expression."""
+        return self.inner.evaluate(metrics)
 
     def __str__(self) -> str:
         return f"ignoring ({', '.join(self.ignored)}) {self.inner}"
 
 
 @dataclass(frozen=True, slots=True)
-class _Joined(Expression):
-    sign: str
+class _BinaryExpression(Expression):
+    symbol: str
     left: Expression
     right: Expression
 
     def __str__(self) -> str:
         left, right = (
-            f"({side})" if side.binds < self.binds else str(side) for side in (self.left, self.right)
+            f"({side})" if side.precedence < self.precedence else str(side)
+            for side in (self.left, self.right)
         )
-        return f"{left} {self.sign} {right}"
+        return f"{left} {self.symbol} {right}"
 
-    def pairs(self, numbers: MetricHistory) -> dict[Labels, tuple[float, float]]:
-        """The values that exist on both sides."""
-        left, right = self.left.evaluate(numbers), self.right.evaluate(numbers)
+    def pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
+        """Return the left and right value for each label set that both operands have."""
+        left, right = self.left.evaluate(metrics), self.right.evaluate(metrics)
         if isinstance(self.left, Constant | Now):
-            return {labels: (left[NOWHERE], value) for labels, value in right.items()}
+            return {labels: (left[NO_LABELS], value) for labels, value in right.items()}
         if isinstance(self.right, Constant | Now):
-            return {labels: (value, right[NOWHERE]) for labels, value in left.items()}
-        there = {_without(labels, self.right.ignored): value for labels, value in right.items()}
-        here = {_without(labels, self.right.ignored): value for labels, value in left.items()}
-        return {labels: (value, there[labels]) for labels, value in here.items() if labels in there}
+            return {labels: (value, right[NO_LABELS]) for labels, value in left.items()}
+        right_series = {_drop_labels(labels, self.right.ignored): value for labels, value in right.items()}
+        left_series = {_drop_labels(labels, self.right.ignored): value for labels, value in left.items()}
+        return {
+            labels: (value, right_series[labels])
+            for labels, value in left_series.items()
+            if labels in right_series
+        }
 
 
-class Calculated(_Joined):
-    """An arithmetic operation."""
+class Arithmetic(_BinaryExpression):
+    """An addition or subtraction of two expressions."""
 
-    binds = 3
+    precedence = 3
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The results."""
-        compute = ARITHMETIC[self.sign]
-        return {labels: compute(*both) for labels, both in self.pairs(numbers).items()}
-
-
-class Compared(_Joined):
-    """A comparison."""
-
-    binds = 2
-
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The left values for which it is true."""
-        holds = COMPARISONS[self.sign]
-        return {labels: both[0] for labels, both in self.pairs(numbers).items() if holds(*both)}
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Apply the operator to each pair of matching values."""
+        compute = ARITHMETIC[self.symbol]
+        return {labels: compute(*operands) for labels, operands in self.pairs(metrics).items()}
 
 
-class Both(_Joined):
-    """`and`: the left values that also exist on the right."""
+class ComparisonExpression(_BinaryExpression):
+    """A `<` or `>` comparison of two expressions."""
 
-    binds = 1
+    precedence = 2
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The left values."""
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the left-hand values for which the comparison is true."""
+        holds = COMPARISONS[self.symbol]
+        return {labels: operands[0] for labels, operands in self.pairs(metrics).items() if holds(*operands)}
+
+
+class And(_BinaryExpression):
+    """PromQL's `and`: the intersection of two expressions."""
+
+    precedence = 1
+
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the left-hand values that have a matching series on the right."""
         ignored = self.right.ignored
-        there = {_without(labels, ignored) for labels in self.right.evaluate(numbers)}
-        left = self.left.evaluate(numbers)
-        return {labels: value for labels, value in left.items() if _without(labels, ignored) in there}
+        right_series = {_drop_labels(labels, ignored) for labels in self.right.evaluate(metrics)}
+        left = self.left.evaluate(metrics)
+        return {
+            labels: value for labels, value in left.items() if _drop_labels(labels, ignored) in right_series
+        }
 
 
-class Either(_Joined):
-    """`or`: the left values, and the right ones that do not exist on the left."""
+class Or(_BinaryExpression):
+    """PromQL's `or`: the union of two expressions."""
 
-    binds = 0
+    precedence = 0
 
-    def evaluate(self, numbers: MetricHistory) -> Vector:
-        """The values of both sides."""
-        return {**self.right.evaluate(numbers), **self.left.evaluate(numbers)}
+    def evaluate(self, metrics: MetricHistory) -> Vector:
+        """Return the values of both operands. If both have a label set, the left-hand value wins."""
+        return {**self.right.evaluate(metrics), **self.left.evaluate(metrics)}
 
 
 def prometheus_duration(seconds: float) -> str:
-    """Seconds in Prometheus' notation."""
+    """Format a number of seconds as a Prometheus duration, such as `5m`."""
     for unit, size in (("h", 3_600), ("m", 60)):
         if seconds % size == 0:
             return f"{seconds / size:g}{unit}"
     return f"{seconds:g}s"
 
 
-def _expression(one: Expression | float) -> Expression:
-    return one if isinstance(one, Expression) else Constant(one)
+def _to_expression(operand: Expression | float) -> Expression:
+    return operand if isinstance(operand, Expression) else Constant(operand)
 
 
-def _without(labels: Labels, names: tuple[str, ...]) -> Labels:
+def _drop_labels(labels: Labels, names: tuple[str, ...]) -> Labels:
     return frozenset((name, value) for name, value in labels if name not in names)

@@ -1,4 +1,4 @@
-"""Posts notices to a webhook. Logs and errors only show the URL's host, and never the token."""
+"""Posts alert notifications to a webhook. Logs and errors show only the URL's host, and never the token."""
 
 import json
 from dataclasses import dataclass, field
@@ -11,62 +11,63 @@ from hourglass.chain.endpoints.urls import masked
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_open
+from hourglass.secrets.files import read_plaintext_secret
 from hourglass.secrets.redaction import redact_json
 
-ANSWER_S = 10.0
+REQUEST_TIMEOUT_S = 10.0
 TOO_MANY_REQUESTS = 429
 
 
 @dataclass(frozen=True, slots=True)
 class Webhook:
-    """Opens a new connection for each notice, since they are rare."""
+    """A webhook client. It opens a new connection for each notification, because notifications are rare."""
 
     url: str = field(repr=False)
     _headers: dict[str, str] = field(default_factory=dict, repr=False)
 
     @classmethod
     def from_config(cls, config: AlertsConfig) -> "Webhook":
-        """Create a webhook without connecting. Raises ConfigError(KEY_UNUSABLE) for a file without a usable token."""
-        return cls(config.url, {} if config.token_file is None else _bearer(config.token_file))
+        """Create a client without connecting. Raises `ConfigError(KEY_UNUSABLE)` if the token file is invalid."""
+        return cls(config.url, {} if config.token_file is None else _read_auth_header(config.token_file))
 
     @property
     def host(self) -> str:
-        """The URL's host, which may be shown."""
+        """The URL's host, which is safe to log."""
         return masked(self.url)
 
     async def post(self, body: dict[str, Any]) -> None:
-        """Post a notice, and wait until it is accepted. Raises WebhookError."""
-        limit = aiohttp.ClientTimeout(total=ANSWER_S)
+        """Post a notification and wait for the response. Raises `WebhookError` unless the status is 2xx."""
+        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_S)
         try:
             async with (
                 aiohttp.ClientSession(
-                    timeout=limit, headers=self._headers, json_serialize=_serialized
+                    timeout=timeout, headers=self._headers, json_serialize=_to_redacted_json
                 ) as session,
-                # A redirect may lead to another server, which must not get the token.
-                session.post(self.url, json=body, allow_redirects=False) as answer,
+                # Do not follow redirects, which could send the token to another server.
+                session.post(self.url, json=body, allow_redirects=False) as response,
             ):
-                status = answer.status
+                status = response.status
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            # Without the cause, which may contain the URL.
+            # Drop the original exception, because its message may contain the URL.
             raise self._error(Reason.WEBHOOK_UNREACHABLE, type(error).__name__) from None
         if not 200 <= status < 300:
-            may_pass = status >= 500 or status == TOO_MANY_REQUESTS
-            reason = Reason.WEBHOOK_UNREACHABLE if may_pass else Reason.WEBHOOK_REFUSED
+            is_transient = status >= 500 or status == TOO_MANY_REQUESTS
+            reason = Reason.WEBHOOK_UNREACHABLE if is_transient else Reason.WEBHOOK_REFUSED
             raise self._error(reason, f"HTTP status {status}")
 
-    def _error(self, reason: Reason, what: str) -> WebhookError:
-        return WebhookError(reason, f"{self.host}: {what}.")
+    def _error(self, reason: Reason, problem: str) -> WebhookError:
+        return WebhookError(reason, f"{self.host}: {problem}.")
 
 
-def _serialized(body: object) -> str:
+def _to_redacted_json(body: object) -> str:
     return redact_json(json.dumps(body))
 
 
-def _bearer(file: Path) -> dict[str, str]:
-    token = read_open(file)
+def _read_auth_header(file: Path) -> dict[str, str]:
+    token = read_plaintext_secret(file)
     if not token or not token.isascii() or not token.isprintable():
         raise ConfigError(
-            Reason.KEY_UNUSABLE, f"`alerts.token_file`: {file} must have the token on a single line."
+            Reason.KEY_UNUSABLE,
+            f"`alerts.token_file`: {file} must contain the token as a single line of printable ASCII.",
         )
     return {"Authorization": f"Bearer {token}"}

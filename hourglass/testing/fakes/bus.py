@@ -1,8 +1,8 @@
-"""The in-memory twin of the bus: same promises, same weaknesses, with faults drawn from a seed.
+"""In-memory fake of the message bus, with the same delivery guarantees as NATS and seeded fault injection.
 
-A `MemoryHub` stands for the server, each `MemoryBus` for one connection to it, and its `Link` for the network between
-them. It passes the same test suite as the real client. It takes time from the event loop, so it also runs on virtual
-time.
+`MemoryHub` models the server, `MemoryBus` models one client connection, and `Link` models the network between the two.
+The fake passes the same test suite as the real client. All timing uses the event loop's clock, so the fake also runs on
+virtual time.
 """
 
 import asyncio
@@ -12,78 +12,87 @@ from dataclasses import dataclass, field
 from random import Random
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, Subjects, matches_any
+from hourglass.bus.port import (
+    ConsumerState,
+    MetadataProvider,
+    StoredMessage,
+    StreamSpec,
+    SubjectFilter,
+    matches_any,
+)
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 ACK_WAIT_S = 30.0
 """Redelivery after this time without an acknowledgement, as with the real consumers."""
 RECONNECT_S = 0.05
-BATCH = 256
-"""Most unacknowledged deliveries to one consumer, as in one pull request."""
+MAX_IN_FLIGHT = 256
+"""The maximum number of in-flight deliveries to one consumer, like the batch size of a NATS pull request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Faults:
-    """Probabilities, from 0 to 1, of what happens to a published message."""
+    """The probabilities, from 0 to 1, that a published message is dropped, duplicated or delayed."""
 
     drop: float = 0.0
-    """The stream acknowledges the message but does not store it."""
+    """The probability that the stream acknowledges a message without storing it."""
     duplicate: float = 0.0
     delay: float = 0.0
-    """The message arrives up to `max_delay_s` late, and so possibly after later ones."""
+    """The probability that a message arrives up to `max_delay_s` late, possibly out of order."""
     max_delay_s: float = 0.4
 
 
 @dataclass(slots=True)
 class Link:
-    """The network between one node and the hub. Each direction fails by itself; delayed messages arrive in any
-    order."""
+    """The simulated network between one node and the hub.
 
-    sends: bool = True
-    """Do the node's messages reach the hub?"""
-    hears: bool = True
-    """Do the hub's messages reach the node, publish acknowledgements included?"""
+    Each direction can fail independently, and delayed messages may arrive out of order.
+    """
+
+    can_send: bool = True
+    """Whether the node's messages reach the hub."""
+    can_receive: bool = True
+    """Whether the hub's messages, including publish acknowledgements, reach the node."""
     delay_s: tuple[float, float] = (0.0, 0.0)
     """Shortest and longest delay of a delivery."""
 
 
 @dataclass(slots=True)
-class _Stored:
+class _StoredMessage:
     subject: str
     data: bytes
     traceparent: str | None
     at: float
-    """The time of storing, by the event loop's clock."""
-    tried: set[str] = field(default_factory=set)
-    """Durables that this message was delivered to before."""
+    """The event loop time at which the message was stored."""
+    delivered_to: set[str] = field(default_factory=set)
+    """The names of the durable consumers to which this message has been delivered."""
 
 
 @dataclass(slots=True)
 class _Durable:
     subjects: tuple[str, ...]
     since: float
-    """When the consumer was created, by the event loop's clock, as all times here."""
+    """The event loop time at which the consumer was created."""
     last: float | None = None
     """When the consumer last took a message."""
-    notes: Notes = dict
+    notes: MetadataProvider = dict
     listeners: set[object] = field(default_factory=set)
     """One marker for each connection that waits for messages."""
     next: int = 0
     unacknowledged: dict[int, float] = field(default_factory=dict)
-    """Position in the stream, and the time of redelivery."""
+    """The redelivery time of each unacknowledged message, by stream position."""
 
 
 @dataclass(slots=True)
 class _Stream:
     spec: StreamSpec
     since: float
-    messages: list[_Stored] = field(default_factory=list)
+    messages: list[_StoredMessage] = field(default_factory=list)
     durables: dict[str, _Durable] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _Waiter:
     """A consumer that waits for messages."""
 
     stream: str
@@ -93,19 +102,19 @@ class _Waiting:
 
 @dataclass(slots=True)
 class MemoryHub:
-    """What all connections share: the server."""
+    """The fake NATS server that all `MemoryBus` connections share."""
 
     random: Random = field(default_factory=lambda: Random(0))
     faults: Faults = Faults()
     full: bool = False
-    """The disk is full: the hub refuses to store messages."""
+    """Simulates a full disk: the hub rejects new messages."""
     streams: dict[str, _Stream] = field(default_factory=dict)
     _up: bool = True
-    _waiting: dict[_Waiting, None] = field(default_factory=dict)
+    _waiting: dict[_Waiter, None] = field(default_factory=dict)
 
     @property
     def up(self) -> bool:
-        """False while it is down."""
+        """Whether the hub is running. Set to False to simulate an outage."""
         return self._up
 
     @up.setter
@@ -114,7 +123,7 @@ class MemoryHub:
         self.notify()
 
     def wipe(self) -> None:
-        """Forget everything: streams, messages, consumers."""
+        """Delete all streams, messages and consumers."""
         self.streams.clear()
         self.notify()
 
@@ -124,11 +133,11 @@ class MemoryHub:
         self.notify()
 
     def durable(self, stream: str, name: str) -> _Durable | None:
-        """None if the stream or the consumer does not exist."""
+        """Return a durable consumer, or None if the stream or the consumer does not exist."""
         return self.streams[stream].durables.get(name) if stream in self.streams else None
 
     def delete_durable(self, name: str) -> None:
-        """Delete this durable in every stream. Once recreated, it begins with the stream's first message."""
+        """Delete a durable consumer from every stream. A recreated consumer starts at the stream's first message."""
         for stream in self.streams.values():
             stream.durables.pop(name, None)
         self.notify()
@@ -137,19 +146,19 @@ class MemoryHub:
         """Store one message, if the stream still exists."""
         if stream in self.streams:
             now = asyncio.get_running_loop().time()
-            self.streams[stream].messages.append(_Stored(subject, data, traceparent, now))
-            for one in self._waiting:
-                if one.stream == stream and matches_any(one.subjects, subject):
-                    one.woken.set()
+            self.streams[stream].messages.append(_StoredMessage(subject, data, traceparent, now))
+            for waiter in self._waiting:
+                if waiter.stream == stream and matches_any(waiter.subjects, subject):
+                    waiter.woken.set()
 
     def notify(self) -> None:
         """Wake every consumer that waits."""
-        for one in self._waiting:
-            one.woken.set()
+        for waiter in self._waiting:
+            waiter.woken.set()
 
-    async def changed(self, stream: str, subjects: tuple[str, ...], timeout_s: float | None) -> None:
+    async def wait_for_change(self, stream: str, subjects: tuple[str, ...], timeout_s: float | None) -> None:
         """Wait for a message on these subjects, another relevant change, or the timeout."""
-        waiting = _Waiting(stream, subjects)
+        waiting = _Waiter(stream, subjects)
         self._waiting[waiting] = None
         try:
             async with asyncio.timeout(timeout_s):
@@ -162,26 +171,26 @@ class MemoryHub:
 
 @dataclass(frozen=True, slots=True)
 class MemoryDelivery:
-    """One message as it arrived."""
+    """A message delivered by the fake bus."""
 
     subject: str
     data: bytes
     redelivered: bool
     traceparent: str | None
     _durable: _Durable
-    _place: int
+    _position: int
     _link: Link
     backlog_age_s: float = 0.0
 
     async def ack(self) -> None:
         """Acknowledge the message. The hub redelivers it if the link loses the acknowledgement."""
-        if self._link.sends:
-            self._durable.unacknowledged.pop(self._place, None)
+        if self._link.can_send:
+            self._durable.unacknowledged.pop(self._position, None)
 
 
 @dataclass(slots=True)
 class MemoryBus:
-    """One connection to a hub."""
+    """One client connection to a `MemoryHub`."""
 
     hub: MemoryHub
     publish_timeout_s: float = 5.0
@@ -192,18 +201,18 @@ class MemoryBus:
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
         """Create or update these streams, and remember them."""
         self._streams.update({stream.name: stream for stream in streams})
-        await self._until(self._is_linked)
+        await self._wait_until(self._is_linked)
         self._make_streams()
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
-        """Raise BusError unless the hub answers and stores messages."""
+        """Raise BusError unless the hub is reachable and can store messages."""
         await self.ensure_streams(streams)
         if self.hub.full:
             raise BusError(Reason.BUS_FULL, "the hub's disk is full")
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
-        """Returns once the stream has acknowledged the message."""
-        await self._until(lambda: self.hub.up and self.link.sends and not self.hub.full)
+        """Publish a message and wait for the stream's acknowledgement. Raises BusError on failure."""
+        await self._wait_until(lambda: self.hub.up and self.link.can_send and not self.hub.full)
         self._make_streams()
         stream = next((s for s in self.hub.streams.values() if matches_any(s.spec.subjects, subject)), None)
         if stream is None:
@@ -211,29 +220,29 @@ class MemoryBus:
         if len(data) > stream.spec.max_message_bytes:
             raise BusError(Reason.OVERSIZED, f"{len(data)} bytes on {subject}.")
         self._store(stream, subject, data, traceparent)
-        await self._until(lambda: self.link.hears)
+        await self._wait_until(lambda: self.link.can_receive)
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
-        """The messages that the stream holds now, oldest first."""
-        await self._until(self._is_linked)
-        kept = self.hub.streams.get(stream)
-        for one in () if kept is None else tuple(kept.messages):
-            if matches_any(subjects, one.subject):
-                yield StoredMessage(one.subject, one.data, one.at)
+        """Yield the stream's stored messages on the given subjects, oldest first."""
+        await self._wait_until(self._is_linked)
+        stored_stream = self.hub.streams.get(stream)
+        for message in () if stored_stream is None else tuple(stored_stream.messages):
+            if matches_any(subjects, message.subject):
+                yield StoredMessage(message.subject, message.data, message.at)
 
-    async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
-        """State of a node's consumer; None if it does not exist."""
-        await self._until(self._is_linked)
+    async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
+        """Return the state of a node's durable consumer, or None if the consumer does not exist."""
+        await self._wait_until(self._is_linked)
         found = self.hub.durable(stream, durable)
         if found is None:
             return None
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
-    async def remembers_since(self, stream: str) -> float | None:
-        """When the stream was created: a stream of this hub never drops messages for lack of space."""
-        await self._until(self._is_linked)
-        kept = self.hub.streams.get(stream)
-        return None if kept is None else kept.since
+    async def history_complete_since(self, stream: str) -> float | None:
+        """Return the stream's creation time. The fake never evicts messages, so its history starts at that time."""
+        await self._wait_until(self._is_linked)
+        stored_stream = self.hub.streams.get(stream)
+        return None if stored_stream is None else stored_stream.since
 
     def _store(self, stream: _Stream, subject: str, data: bytes, traceparent: str | None) -> None:
         hub, faults = self.hub, self.hub.faults
@@ -253,29 +262,31 @@ class MemoryBus:
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes = dict,
-        only: Subjects = lambda _: (),
+        notes: MetadataProvider = dict,
+        only: SubjectFilter = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[MemoryDelivery]]:
-        """Deliveries on these subjects to this durable consumer."""
-        me = object()
+        """Subscribe a durable consumer to the given subjects, and yield an iterator of deliveries."""
+        subscription = object()
         try:
             # Closed explicitly: the garbage collector would close it at a time that no seed reproduces.
-            async with aclosing(self._deliveries(stream, durable, subjects, notes, only, me)) as deliveries:
+            async with aclosing(
+                self._deliveries(stream, durable, subjects, notes, only, subscription)
+            ) as deliveries:
                 yield deliveries
         finally:
             if (found := self.hub.durable(stream, durable)) is not None:
-                found.listeners.discard(me)
+                found.listeners.discard(subscription)
 
-    async def listeners(
-        self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
+    async def count_listeners(
+        self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
-        """How many connections wait for this consumer's messages now."""
-        await self._until(self._is_linked)
+        """Return the number of connections that are currently subscribed to a durable consumer."""
+        await self._wait_until(self._is_linked)
         found = self.hub.durable(stream, durable)
         return 0 if found is None else len(found.listeners)
 
-    async def certified_until(self) -> float | None:
-        """None, since a bus in memory has no certificate."""
+    async def certificate_expiry(self) -> float | None:
+        """Return None, since the fake bus has no TLS certificate that could expire."""
         return None
 
     async def _deliveries(
@@ -283,75 +294,84 @@ class MemoryBus:
         stream: str,
         durable: str,
         subjects: tuple[str, ...],
-        notes: Notes,
-        only: Subjects,
-        me: object,
+        notes: MetadataProvider,
+        only: SubjectFilter,
+        subscription: object,
     ) -> AsyncGenerator[MemoryDelivery, None]:
         loop = asyncio.get_running_loop()
         arriving: list[tuple[float, int, MemoryDelivery]] = []
         connected_at: float | None = None
         while True:
-            if not (self.hub.up and self.link.hears):
+            if not (self.hub.up and self.link.can_receive):
                 connected_at = None
             else:
                 connected_at = loop.time() if connected_at is None else connected_at
                 self._make_streams()
-                kept = self.hub.streams[stream]
-                consumer = kept.durables.setdefault(durable, _Durable(subjects, loop.time()))
-                waiting = len(kept.messages) - consumer.next
+                stored_stream = self.hub.streams[stream]
+                consumer = stored_stream.durables.setdefault(durable, _Durable(subjects, loop.time()))
+                waiting = len(stored_stream.messages) - consumer.next
                 consumer.subjects, consumer.notes = only(waiting) or subjects, notes
-                consumer.listeners.add(me)
-                while len(arriving) < BATCH and (
-                    delivery := self._next(kept, durable, consumer, connected_at)
+                consumer.listeners.add(subscription)
+                while len(arriving) < MAX_IN_FLIGHT and (
+                    delivery := self._next_delivery(stored_stream, durable, consumer, connected_at)
                 ):
                     due = loop.time() + self.hub.random.uniform(*self.link.delay_s)
                     arriving.append((due, len(arriving), delivery))
-                arriving.sort(key=lambda one: one[0])
+                arriving.sort(key=lambda arrival: arrival[0])
                 if arriving and arriving[0][0] <= loop.time():
                     yield arriving.pop(0)[2]
                     continue
-            due = min((one[0] for one in arriving), default=float("inf"))
+            due = min((arrival[0] for arrival in arriving), default=float("inf"))
             await self._wait(stream, durable, subjects, due)
 
-    def _next(
+    def _next_delivery(
         self, stream: _Stream, durable: str, consumer: _Durable, connected_at: float
     ) -> MemoryDelivery | None:
         now = asyncio.get_running_loop().time()
-        place = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
-        while place is None and consumer.next < len(stream.messages):
+        position = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
+        while position is None and consumer.next < len(stream.messages):
             candidate, consumer.next = consumer.next, consumer.next + 1
             if matches_any(consumer.subjects, stream.messages[candidate].subject):
-                place = candidate
-        if place is None:
+                position = candidate
+        if position is None:
             return None
-        consumer.unacknowledged[place] = now + ACK_WAIT_S
+        consumer.unacknowledged[position] = now + ACK_WAIT_S
         consumer.last = now
-        message = stream.messages[place]
-        again = durable in message.tried
-        message.tried.add(durable)
+        message = stream.messages[position]
+        is_redelivery = durable in message.delivered_to
+        message.delivered_to.add(durable)
         age_s = max(0.0, connected_at - message.at)
         return MemoryDelivery(
-            message.subject, message.data, again, message.traceparent, consumer, place, self.link, age_s
+            message.subject,
+            message.data,
+            is_redelivery,
+            message.traceparent,
+            consumer,
+            position,
+            self.link,
+            age_s,
         )
 
     async def _wait(self, stream: str, durable: str, subjects: tuple[str, ...], due: float) -> None:
         """Wait for a new message, a delayed delivery or a redelivery."""
-        known = self.hub.durable(stream, durable)
-        again = min(known.unacknowledged.values(), default=float("inf")) if known is not None else due
-        at = min(due, again)
+        consumer = self.hub.durable(stream, durable)
+        redelivery_at = (
+            min(consumer.unacknowledged.values(), default=float("inf")) if consumer is not None else due
+        )
+        at = min(due, redelivery_at)
         timeout_s = None if at == float("inf") else max(0.0, at - asyncio.get_running_loop().time())
-        if not self.link.hears or not self.hub.up:
+        if not self.link.can_receive or not self.hub.up:
             # Links are repaired without a notification, so poll.
             timeout_s = RECONNECT_S
-        await self.hub.changed(stream, subjects, timeout_s)
+        await self.hub.wait_for_change(stream, subjects, timeout_s)
 
     def _is_linked(self) -> bool:
-        return self.hub.up and self.link.sends and self.link.hears
+        return self.hub.up and self.link.can_send and self.link.can_receive
 
-    async def _until(self, holds: Callable[[], bool]) -> None:
+    async def _wait_until(self, predicate: Callable[[], bool]) -> None:
         try:
             async with asyncio.timeout(self.publish_timeout_s):
-                while not holds():
+                while not predicate():
                     await asyncio.sleep(RECONNECT_S)
         except TimeoutError as error:
             if self.hub.up and self.hub.full:

@@ -1,10 +1,10 @@
-"""The journal's in-memory twin: the same promises, on a disk that only its owner can lose."""
+"""In-memory fake of the agent's journal (the slashing-protection database), with the same guarantees."""
 
 from collections.abc import Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
-from agent.journal.port import KEPT_TICKS, JournalEntry, PastAttempt
+from agent.journal.port import RETAINED_TICKS, JournalEntry, PrunedAttempt
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import ChainTime, Digest, Round, Tick
 from messages.types import Attestation, Observation
@@ -12,17 +12,17 @@ from messages.types import Attestation, Observation
 
 @dataclass(slots=True)
 class MemoryJournal:
-    """A `SlotJournal`. What it holds outlives the node that wrote it, as a disk does."""
+    """An in-memory `SlotJournal`. Pass the same instance to a restarted node to simulate a persistent disk."""
 
     _attestations: dict[ObservationSlot, dict[Round, JournalEntry]] = field(default_factory=dict)
     _observations: dict[ObservationSlot, Observation] = field(default_factory=dict)
     watermark: ChainTime = ChainTime(0)
     alive: ChainTime | None = None
-    _past: frozenset[PastAttempt] = frozenset()
-    _latest_ticks: dict[PastAttempt, Tick] = field(default_factory=dict)
+    _past: frozenset[PrunedAttempt] = frozenset()
+    _latest_ticks: dict[PrunedAttempt, Tick] = field(default_factory=dict)
 
     def copy(self) -> "MemoryJournal":
-        """What a backup would hold: the same until now, and nothing of what comes."""
+        """Return an independent snapshot of the journal, to simulate a backup."""
         attestations = {slot: dict(rounds) for slot, rounds in self._attestations.items()}
         return MemoryJournal(
             attestations,
@@ -33,8 +33,8 @@ class MemoryJournal:
             dict(self._latest_ticks),
         )
 
-    def may_have(self, slot: ObservationSlot | Slot) -> bool:
-        """Has anything of this slot to be looked up?"""
+    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
+        """Return True if the journal may hold an attestation or an observation for the slot."""
         slot = slot.observation_slot if isinstance(slot, Slot) else slot
         return slot in self._attestations or slot in self._observations
 
@@ -48,25 +48,24 @@ class MemoryJournal:
         return self._observations.get(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
-        """What was signed in this very slot, if anything was."""
+        """Return the journal entry for exactly this slot and round, or None if nothing was signed."""
         return self._attestations.get(slot.observation_slot, {}).get(slot.round)
 
-    def is_past(self, slot: ObservationSlot | Slot) -> bool:
-        """Has another one, that was taken in, forgotten anything that was signed in this attempt? May this one have in
-        this tick?"""
-        if slot.tick and self._latest_ticks.get(_attempt(slot), 0) >= slot.tick + KEPT_TICKS:
+    def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
+        """Return True if signatures for the slot may have been pruned, by this journal or by an imported journal."""
+        if slot.tick and self._latest_ticks.get(_attempt(slot), 0) >= slot.tick + RETAINED_TICKS:
             return True
         return (slot.execution_id, slot.phase_index, slot.attempt) in self._past
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
-        """What stands for this slot from now on: this entry if there was none, else the older one."""
+        """Record an attestation unless the slot already has one, and return the slot's stored entry."""
         slot = attestation.slot
         self._forget_old_ticks(slot)
         rounds = self._attestations.setdefault(slot.observation_slot, {})
         return rounds.setdefault(slot.round, JournalEntry(digest, attestation))
 
     def record_observation(self, observation: Observation) -> Observation:
-        """What stands for this slot from now on: this one if there was none, else the older one."""
+        """Record an observation unless the slot already has one, and return the slot's stored observation."""
         self._forget_old_ticks(observation.slot)
         return self._observations.setdefault(observation.slot, observation)
 
@@ -74,18 +73,18 @@ class MemoryJournal:
         observed = slot.observation_slot if isinstance(slot, Slot) else slot
         attempt = _attempt(slot)
         self._latest_ticks[attempt] = max(slot.tick, self._latest_ticks.get(attempt, Tick(0)))
-        if slot.tick > KEPT_TICKS:
-            old = observed.at_tick(Tick(slot.tick - KEPT_TICKS))
+        if slot.tick > RETAINED_TICKS:
+            old = observed.at_tick(Tick(slot.tick - RETAINED_TICKS))
             self._attestations.pop(old, None)
             self._observations.pop(old, None)
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Both only ever rise."""
+        """Advance the heartbeat time and the watermark. Neither value ever decreases."""
         self.alive = ChainTime(max(self.alive or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 
-    def one_commit(self) -> AbstractContextManager[None]:
-        """All is kept at once here."""
+    def transaction(self) -> AbstractContextManager[None]:
+        """Return a no-op transaction context, since in-memory writes take effect immediately."""
         return nullcontext()
 
     def record_all(
@@ -94,16 +93,16 @@ class MemoryJournal:
         observations: Iterable[Observation],
         alive: ChainTime,
         watermark: ChainTime,
-        past: Iterable[PastAttempt] = (),
+        past: Iterable[PrunedAttempt] = (),
     ) -> None:
-        """What another journal holds, where this one has nothing."""
-        for one in entries:
-            self.record_attestation(one.digest, one.attestation)
+        """Import another journal's records. Existing entries take precedence."""
+        for entry in entries:
+            self.record_attestation(entry.digest, entry.attestation)
         for observation in observations:
             self.record_observation(observation)
         self._past = self._past.union(past)
         self.record_time(alive, watermark)
 
 
-def _attempt(slot: ObservationSlot | Slot) -> PastAttempt:
+def _attempt(slot: ObservationSlot | Slot) -> PrunedAttempt:
     return slot.execution_id, slot.phase_index, slot.attempt

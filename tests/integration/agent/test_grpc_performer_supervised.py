@@ -14,10 +14,10 @@ from effort import PATIENCE
 from foreign_performer import command
 from performer_work import phase, task
 
-from agent.performers.command import GUARD
+from agent.performers.command import WRAPPER_SCRIPT
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.restarts import launcher_of, supervised
+from agent.performers.restarts import open_launcher, supervised
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
@@ -53,7 +53,7 @@ async def start(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Start]:
 async def running(config: PerformerConfig) -> AsyncIterator[GrpcPerformer]:
     async with (
         GrpcPerformer.open(config) as performer,
-        launcher_of(config, OPERATOR) as launch,
+        open_launcher(config, OPERATOR) as launch,
         supervised(launch, performer, config),
     ):
         yield performer
@@ -133,14 +133,16 @@ async def test_a_command_that_does_not_exist_is_named(
     start: Start, capsys: pytest.CaptureFixture[str]
 ) -> None:
     await start(command=("/no/such/performer",))
-    assert "/no/such/performer: No such file or directory" in await said("It could not be started.", capsys)
+    assert "/no/such/performer: No such file or directory" in await said(
+        "The command could not be started.", capsys
+    )
 
 
 async def test_the_end_of_one_is_noticed_at_once_whatever_it_leaves_behind(
     start: Start, capsys: pytest.CaptureFixture[str]
 ) -> None:
     await start(command=("sh", "-c", "echo it goes; setsid sleep 30 & exit 3"))
-    assert "it goes" in await said("It ended with exit code 3.", capsys)
+    assert "it goes" in await said("The process ended with exit code 3.", capsys)
 
 
 async def test_where_no_process_can_be_started_it_is_tried_again(
@@ -203,7 +205,7 @@ async def test_it_ends_even_if_the_agent_is_killed() -> None:
     address = f"127.0.0.1:{await free_port()}"
     # All that a killed agent leaves is the closed end of a pipe.
     leash = await asyncio.create_subprocess_exec(
-        sys.executable, str(GUARD), *command(address), stdin=asyncio.subprocess.PIPE
+        sys.executable, str(WRAPPER_SCRIPT), *command(address), stdin=asyncio.subprocess.PIPE
     )
     await until(lambda: listens(address))
     assert leash.stdin is not None

@@ -16,7 +16,7 @@ from effort import PATIENCE
 from eth_hash.auto import keccak
 from structlog.testing import capture_logs
 
-from agent.performers.port import Reduction, Work
+from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from agent.performers.python_worker import THREADS
 from hourglass.cli.common.exit_codes import Exit, exit_code
@@ -163,9 +163,9 @@ def word(value: int) -> bytes:
     return value.to_bytes(32, "big", signed=True)
 
 
-def work(performer: PythonPerformer, phase: str, **results: int) -> Work:
+def work(performer: PythonPerformer, phase: str, **results: int) -> PerformerCall:
     (definition,) = performer.definition_hashes
-    return Work(
+    return PerformerCall(
         definition_hash=definition,
         execution_id=samples.EXECUTION,
         phase_index=PhaseIndex(PHASES.index(phase)),
@@ -256,9 +256,12 @@ async def test_a_failure_has_its_reason_and_the_next_call_works(
 @pytest.mark.parametrize(
     ("does", "said"),
     [
-        ("os.kill(os.getpid(), 9)", "It was ended by SIGKILL."),
-        ("os._exit(3)", "It ended with exit code 3."),
-        ("time.sleep(60)", "Another handler hung there, and did not let itself be cancelled."),
+        ("os.kill(os.getpid(), 9)", "The process was ended by SIGKILL."),
+        ("os._exit(3)", "The process ended with exit code 3."),
+        (
+            "time.sleep(60)",
+            "The worker process was killed because another handler hung and could not be cancelled.",
+        ),
     ],
 )
 async def test_whoever_was_at_work_when_the_process_ended_is_told_how(
@@ -377,7 +380,7 @@ async def whose(ctx: Context) -> str:
     said = await performer.perform(work(performer, "observe"), TIMEOUT_S)
     assert said.decode().startswith("the author's agent; the author's messages")
     assert agent.__doc__ is not None, "ours is ours"
-    assert "One operator's process" in agent.__doc__
+    assert "The operator's node" in agent.__doc__
     assert messages.__doc__ is not None
     assert definition
 
@@ -436,7 +439,7 @@ async def test_a_handler_sees_the_event_that_its_phase_waited_for(start: Start) 
 async def test_the_code_says_how_often_a_condition_is_looked_at(start: Start) -> None:
     performer = await start()
     (definition,) = performer.definition_hashes
-    found = {name: performer.look_every_s(definition, PhaseIndex(PHASES.index(name))) for name in PHASES}
+    found = {name: performer.poll_interval_s(definition, PhaseIndex(PHASES.index(name))) for name in PHASES}
     assert found == dict.fromkeys(PHASES) | {"watched": 5}
 
 

@@ -36,7 +36,7 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.fetch import fetch_bundle
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
-from hourglass.bus.permissions import create, delete, update
+from hourglass.bus.permissions import stream_create_subject, stream_delete_subject, stream_update_subject
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError, RefusedError
@@ -131,7 +131,7 @@ async def test_publishing_again_restores_a_wiped_bus(bus: SecuredBus) -> None:
     ]
     await carol.put(CAROL, bundle(0))
     await bus.server.stop()
-    bus.server.forget()
+    bus.server.delete_store()
     await bus.server.up()
     assert await read(alice, CAROL, bundle(0)) is None
     await carol.put(CAROL, bundle(0))
@@ -142,17 +142,21 @@ async def test_only_the_author_writes_a_bucket(bus: SecuredBus) -> None:
     carol = await store_of(bus, author(CAROL))
     digest = await carol.put(CAROL, bundle(0))
     await (await store_of(bus, author(DAVE))).put(DAVE, bundle(1))
-    before = await carol.connection.stream_seen(BUCKET.stream)
+    before = await carol.connection.fetch_stream_info(BUCKET.stream)
     for member, allowed in ((author(DAVE), DAVE), (agent(ALICE), CAROL), (observer(), CAROL)):
         node = await bus.connect(member)
         with pytest.raises(BusError) as raised:
             await NatsStore(node).put(CAROL, bundle(1))
         assert raised.value.reason is Reason.BUCKET_UNAVAILABLE
-        for target in (BUCKET.metadata_subject(digest), BUCKET.chunk_subject("x"), delete(BUCKET.stream)):
+        for target in (
+            BUCKET.metadata_subject(digest),
+            BUCKET.chunk_subject("x"),
+            stream_delete_subject(BUCKET.stream),
+        ):
             await node.client.publish(target, b"")
             await node.client.publish(get_message(Bucket(allowed).stream), b'{"seq": 1}', reply=target)
     await asyncio.sleep(SETTLED_S)
-    after = await carol.connection.stream_seen(BUCKET.stream)
+    after = await carol.connection.fetch_stream_info(BUCKET.stream)
     assert before is not None
     assert after is not None
     assert after["state"] == before["state"]
@@ -166,15 +170,21 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
         await sender.publish(request(), b"request")
         await next_of(requests)
     await alice.publish(answer(ALICE), b"response")
-    assert await carol.last_seen("PHASES", agent_consumer(ALICE)) is not None
-    assert await carol.last_seen("PHASES", agent_consumer(BOB)) is None
+    assert await carol.consumer_state("PHASES", agent_consumer(ALICE)) is not None
+    assert await carol.consumer_state("PHASES", agent_consumer(BOB)) is None
 
     for subject in (
-        *(request(), answer(ALICE), get_message("RESPONSES"), create("OTHER"), update("PHASES")),
+        *(
+            request(),
+            answer(ALICE),
+            get_message("RESPONSES"),
+            stream_create_subject("OTHER"),
+            stream_update_subject("PHASES"),
+        ),
         *(f"$JS.API.CONSUMER.CREATE.{stream}.push" for stream in ("RESPONSES", BUCKET.stream)),
     ):
         with pytest.raises(BusError, match="No permission"):
-            await carol.ask(subject, b"{}")
+            await carol.api_request(subject, b"{}")
 
     # The author controls the bucket's configuration, but it takes effect only in the author's account.
     config = {
@@ -184,8 +194,13 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
         "sources": [{"name": "RESPONSES"}, {"name": "PHASES", "external": {"api": "$JS.hourglass.API"}}],
         "republish": {"src": BUCKET.chunk_subject("x"), "dest": request()},
     }
-    await carol.ask(create(BUCKET.stream), json.dumps(config).encode())
-    for target in (request(), answer(BOB), delete("PHASES"), "$JS.hourglass.API.STREAM.DELETE.PHASES"):
+    await carol.api_request(stream_create_subject(BUCKET.stream), json.dumps(config).encode())
+    for target in (
+        request(),
+        answer(BOB),
+        stream_delete_subject("PHASES"),
+        "$JS.hourglass.API.STREAM.DELETE.PHASES",
+    ):
         await carol.client.publish(BUCKET.chunk_subject("x"), b"forged", reply=target)
         await carol.client.publish("$JS.API.CONSUMER.NAMES.PHASES", b"", reply=target)
     await alice.client.publish(get_message(BUCKET.stream), b'{"seq": 1}', reply=answer(BOB))
@@ -193,7 +208,7 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
     await asyncio.sleep(SETTLED_S)
     assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"request"]
     assert [kept.data async for kept in console.read("RESPONSES", (">",))] == [b"response", b"later"]
-    stored = await carol.stream_seen(BUCKET.stream)
+    stored = await carol.fetch_stream_info(BUCKET.stream)
     assert stored is not None
     sequences = range(1, stored["state"]["last_seq"] + 1)
     payloads = {(await carol.jetstream.get_msg(BUCKET.stream, number)).data for number in sequences}
@@ -211,15 +226,19 @@ async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
         {"duplicate_window": 10**12},
     ):
         with pytest.raises(nats.js.errors.APIError):
-            await carol.ask(create(BUCKET.stream), json.dumps(config | change).encode())
-    await carol.ask(create(BUCKET.stream), json.dumps(config).encode())
+            await carol.api_request(
+                stream_create_subject(BUCKET.stream), json.dumps(config | change).encode()
+            )
+    await carol.api_request(stream_create_subject(BUCKET.stream), json.dumps(config).encode())
     for max_bytes in (-1, 0, 100 * MIB):
         with suppress(nats.js.errors.APIError):
-            await carol.ask(update(BUCKET.stream), json.dumps(config | {"max_bytes": max_bytes}).encode())
+            await carol.api_request(
+                stream_update_subject(BUCKET.stream), json.dumps(config | {"max_bytes": max_bytes}).encode()
+            )
         for _ in range(20):
             with suppress(nats.js.errors.APIError):
                 await carol.jetstream.publish(BUCKET.chunk_subject("x"), bytes(CHUNK_BYTES))
-        stored = await carol.stream_seen(BUCKET.stream)
+        stored = await carol.fetch_stream_info(BUCKET.stream)
         assert stored is not None
         assert MIB // 2 < stored["state"]["bytes"] <= 2 * MIB
 
@@ -263,7 +282,7 @@ async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path
         await carol.put(CAROL, bundle(0))
         assert await read(alice, CAROL, bundle(0)) == bundle(0)
         await (await bus.connect(aggregator())).ensure_streams(STREAMS)
-        assert await carol.connection.stream_seen("PHASES") is not None
+        assert await carol.connection.fetch_stream_info("PHASES") is not None
 
         await bus.change(*EVERYBODY, author(DAVE))
         with pytest.raises(BusError):
@@ -283,13 +302,13 @@ async def test_agent_behind_a_leaf_reads_buckets_and_nothing_more(tmp_path: Path
         await bob.publish(answer(BOB), b"response")
         assert await read(NatsStore(bob), CAROL, bundle(4)) == bundle(4)
         assert await read(NatsStore(bob), DAVE, bundle(4)) is None
-        stored = await carol.stream_seen(BUCKET.stream)
+        stored = await carol.fetch_stream_info(BUCKET.stream)
         assert stored is not None
         assert stored["config"]["num_replicas"] == servers
         with pytest.raises(BusError, match="serves no bucket"):
             await read(NatsStore(bob), ALICE, bundle(4))
         with pytest.raises(nats.errors.NoRespondersError):
-            await bob.ask(get_message("RESPONSES"), b'{"seq": 1}')
+            await bob.api_request(get_message("RESPONSES"), b'{"seq": 1}')
         with pytest.raises(BusError, match="no permission"):
             await NatsStore(bob).put(CAROL, bundle(5))
 

@@ -30,7 +30,7 @@ async def test_the_webhook_gets_an_alert_and_its_end_and_a_wrong_token_is_told_w
         ask = ("alerts", "test", "aggregator", "--config", file)
         ran = await asyncio.to_thread(commands.run, *ask, cwd=tmp_path)
         assert ran.returncode == 0, ran.stderr
-        assert [status for status, _ in pager.told("HourglassTest")] == ["firing", "resolved"]
+        assert [status for status, _ in pager.as_data("HourglassTest")] == ["firing", "resolved"]
         assert PATH not in ran.stdout
 
         token.write_text("another token")
@@ -52,5 +52,5 @@ def test_settings_that_name_nobody_or_no_alert_are_told_apart(tmp_path: Path) ->
     assert "unknown alert HourglassBalanceLo" in said
     wrong = {"url": "https://somebody:a-secret@alerts.example.org"}
     said = commands.refusal(commands.run(*ask, settings(tmp_path, alerts=wrong), cwd=tmp_path))
-    assert "into token_file" in said
+    assert "in token_file" in said
     assert "a-secret" not in said

@@ -1,7 +1,7 @@
-"""Samples where a node's CPU time goes: Python imports this at its start if this folder is on PYTHONPATH.
+"""A sampling CPU profiler for nodes. Python imports this module at startup if its directory is on PYTHONPATH.
 
-The template of nodes (`hourglass.testing.fork_server`) does, and each node forked from it counts its own stacks, in
-a file named after its process id. It imports nothing of Hourglass, so that any version's nodes can be sampled.
+The fork server (`hourglass.testing.fork_server`) loads it, and each forked node writes its own stack counts to a file
+named after its process ID. The module imports nothing from Hourglass, so it can profile any version.
 """
 
 import json
@@ -12,18 +12,18 @@ from collections import Counter
 from pathlib import Path
 from types import FrameType
 
-FOLDER = "BENCH_STACKS"
-"""The variable that names the folder for the files."""
-EVERY_S = 0.01
-"""The CPU time between samples, of all threads together."""
-IDLE = frozenset({"_worker", "select", "wait", "run", "_run_once", "_do_waitpid", "monitor"})
-"""The innermost functions of threads that wait."""
+OUTPUT_DIR_VARIABLE = "BENCH_STACKS"
+"""Name of the environment variable that sets the output directory."""
+SAMPLE_INTERVAL_S = 0.01
+"""Sampling interval, in CPU time summed over all threads."""
+IDLE_FUNCTIONS = frozenset({"_worker", "select", "wait", "run", "_run_once", "_do_waitpid", "monitor"})
+"""Function names that mark a thread as idle when they are at the top of its stack."""
 
 _stacks: Counter[str] = Counter()
 
 
-def _stack_of(frame: FrameType | None) -> str:
-    """The outermost first."""
+def _format_stack(frame: FrameType | None) -> str:
+    """Format a stack as a semicolon-separated string, outermost frame first."""
     names = []
     while frame is not None:
         names.append(f"{frame.f_code.co_filename}:{frame.f_code.co_qualname}")
@@ -32,28 +32,30 @@ def _stack_of(frame: FrameType | None) -> str:
 
 
 def _sample(_number: int, frame: FrameType | None) -> None:
-    if frame is not None and frame.f_code.co_name in IDLE:
+    if frame is not None and frame.f_code.co_name in IDLE_FUNCTIONS:
         others = (
-            one for one in sys._current_frames().values() if one.f_code.co_name not in (*IDLE, "_sample")
+            thread_frame
+            for thread_frame in sys._current_frames().values()
+            if thread_frame.f_code.co_name not in (*IDLE_FUNCTIONS, "_sample")
         )
         frame = next(others, frame)
-    _stacks[_stack_of(frame)] += 1
+    _stacks[_format_stack(frame)] += 1
 
 
 def _write(_number: int, _frame: FrameType | None) -> None:
-    """When the benchmark asks for it. The file is there once it is complete."""
-    file = Path(os.environ[FOLDER], f"{os.getpid()}.json")
+    """Write the stack counts atomically. The benchmark requests this with SIGUSR2."""
+    file = Path(os.environ[OUTPUT_DIR_VARIABLE], f"{os.getpid()}.json")
     file.with_suffix(".part").write_text(json.dumps(_stacks), "utf-8")
     file.with_suffix(".part").replace(file)
 
 
-def _begin() -> None:
+def _start_sampling() -> None:
     if signal.getsignal(signal.SIGPROF) is _sample:
-        return  # a node forks to start another program, which the signal would end
+        return  # a node is forking to exec another program, which SIGPROF would kill
     signal.signal(signal.SIGUSR2, _write)
     signal.signal(signal.SIGPROF, _sample)
-    signal.setitimer(signal.ITIMER_PROF, EVERY_S, EVERY_S)
+    signal.setitimer(signal.ITIMER_PROF, SAMPLE_INTERVAL_S, SAMPLE_INTERVAL_S)
 
 
-if FOLDER in os.environ:
-    os.register_at_fork(after_in_child=_begin)
+if OUTPUT_DIR_VARIABLE in os.environ:
+    os.register_at_fork(after_in_child=_start_sampling)

@@ -1,4 +1,4 @@
-"""The keys of all Byzantine nodes, and the honest signatures that they have seen. They hold no other key."""
+"""The Byzantine nodes' pooled keys and the honest signatures they have seen. They never hold an honest node's key."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -20,11 +20,11 @@ from hourglass.certificate.digests import (
 )
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot, Slot, phase_slot
+from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.ticks import CertifiedTick, bitmap
 from hourglass.chain.calls import Account
-from hourglass.devtools.simulator.adversary.moves import Mutator, Play
+from hourglass.devtools.simulator.adversary.moves import Mutation, Mutator
 from hourglass.errors import DecodeError
 from hourglass.testing.fakes.chain.ledger import ECDSA_DOMAIN_SEPARATOR, Ledger
 from hourglass.workflow.identifiers import (
@@ -37,7 +37,7 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     Round,
 )
-from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.subjects import subject_of
 from messages.types import (
     Attestation,
@@ -52,9 +52,9 @@ from messages.wire import Message, decode, encode
 
 Speculative = TypeVar("Speculative", PhaseRequest, Proposal)
 Outgoing = list[tuple[str, bytes]]
-"""Subjects and encoded messages."""
-RESIGNS = 0.85
-"""The share of mutated messages that are signed again. The others test the signature checks."""
+"""A list of (subject, encoded message) pairs to publish."""
+RESIGN_PROBABILITY = 0.85
+"""Fraction of mutated messages that are re-signed. The rest exercise the receivers' signature checks."""
 
 
 class Claim(NamedTuple):
@@ -90,8 +90,8 @@ class Coalition:
     )
     _own_signatures: dict[tuple[Address, Claim], bytes] = field(default_factory=dict)
 
-    def overhear(self, data: bytes) -> None:
-        """Learn a well-formed message of any node, with valid signatures."""
+    def record_message(self, data: bytes) -> None:
+        """Record a well-formed, validly signed message from any node for later use in attacks."""
         self.mutator.remember(data)
         match decode(data):
             case Attestation(slot=slot) as signed:
@@ -102,8 +102,8 @@ class Coalition:
             case _:
                 pass
 
-    def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Play]]:
-        """Mutate a message and sign it again. Return the result, nothing if it was dropped, and the plays."""
+    def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Mutation]]:
+        """Mutate a message and usually re-sign it. Return the messages to send (none if dropped) and the mutations."""
         changed, plays = self.mutator.mutate(data)
         if changed is None:
             return [], plays
@@ -111,36 +111,38 @@ class Coalition:
             message = decode(changed)
         except DecodeError:
             return [(subject, changed)], plays
-        if self.random.random() < RESIGNS:
-            message = self.resigned(message, frozenset(name for play in plays for name in play.path))
-        return outgoing(message), plays
+        if self.random.random() < RESIGN_PROBABILITY:
+            message = self.resign(message, frozenset(name for play in plays for name in play.path))
+        return encode_outgoing(message), plays
 
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────
 
-    def resigned(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
+    def resign(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
         """Recompute the message's hashes, signatures and certificates, as far as the coalition's keys allow.
 
-        `mutated`: the names along the paths of mutated fields. A mutated hash or signature is left as it is.
+        `mutated` holds the field names on the paths of the mutations. A mutated hash or signature is not recomputed.
         """
         match message:
             case PhaseRequest():
-                return self._consistent(self._recertified(message, mutated), mutated)
+                return self._recompute_inputs(self._rebuild_certificates(message, mutated), mutated)
             case _ if mutated & {"signature", "signers"}:
                 return message
             case Attestation():
                 signature = self._sign(message.operator, Claim.of(message))
                 return message if signature is None else replace(message, signature=signature)
             case Observation():
-                return replace(message, observation=self._observed(message, message.observation))
+                return replace(message, observation=self._resign_observation(message, message.observation))
             case TickCertificate():
-                return replace(message, certified=self._tick(message, message.certified))
+                return replace(message, certified=self._rebuild_tick(message, message.certified))
             case Proposal():
-                observations = tuple(self._observed(message, signed) for signed in message.observations)
-                changed = replace(self._recertified(message, mutated), observations=observations)
-                return self._proposed(changed, mutated)
+                observations = tuple(
+                    self._resign_observation(message, signed) for signed in message.observations
+                )
+                changed = replace(self._rebuild_certificates(message, mutated), observations=observations)
+                return self._resign_proposal(changed, mutated)
             case SeriesProposal():
-                ticks = tuple(self._tick(message, tick) for tick in message.certified)
-                return self._proposed(replace(message, certified=ticks), mutated)
+                ticks = tuple(self._rebuild_tick(message, tick) for tick in message.certified)
+                return self._resign_proposal(replace(message, certified=ticks), mutated)
             case _:
                 return message
 
@@ -149,32 +151,36 @@ class Coalition:
         if keys is None or claim.operator_set not in (*keys.bls, *keys.ecdsa):
             return None
         if (operator, claim) not in self._own_signatures:
-            about = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
+            signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
             if claim.operator_set in keys.bls:
-                digest = certificate_digest(claim.reference_timestamp, about)
+                digest = certificate_digest(claim.reference_timestamp, signed_hash)
                 signature = keys.bls[claim.operator_set].sign(digest).to_bytes()
             else:
-                digest = ecdsa_certificate_digest(ECDSA_DOMAIN_SEPARATOR, claim.reference_timestamp, about)
+                digest = ecdsa_certificate_digest(
+                    ECDSA_DOMAIN_SEPARATOR, claim.reference_timestamp, signed_hash
+                )
                 signature = keys.ecdsa[claim.operator_set].sign(digest)
             self._own_signatures[operator, claim] = signature
         return self._own_signatures[operator, claim]
 
-    def _observed(self, message: Observation | Proposal, signed: SignedObservation) -> SignedObservation:
+    def _resign_observation(
+        self, message: Observation | Proposal, signed: SignedObservation
+    ) -> SignedObservation:
         keys = self.operators.get(signed.operator)
         if keys is None:
             return signed
-        slot = observed_in(message.slot) if isinstance(message, Proposal) else message.slot
+        slot = observation_slot_for(message.slot) if isinstance(message, Proposal) else message.slot
         digest = observation_digest(slot, message.operator_set, message.inputs_hash, signed.value)
         return replace(signed, signature=keys.account.sign(digest))
 
-    def _proposed(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
+    def _resign_proposal(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
         if self.aggregator is None:
             return proposal
         sender = proposal.aggregator if "aggregator" in mutated else self.aggregator.address
         return replace(proposal, aggregator=sender, signature=self.aggregator.sign(digest_of(proposal)))
 
-    def _consistent(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
-        """Half of the time, derive the inputs from the certificates and their hash from the inputs."""
+    def _recompute_inputs(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
+        """With 50% probability, recompute the request's inputs from its certificates, and the inputs hash to match."""
         if "inputs_hash" in mutated or self.random.random() < 0.5:
             return request
         results = request.dependency_results
@@ -186,7 +192,7 @@ class Coalition:
 
     # ── Certificates ──────────────────────────────────────────────────────────────────────────────────
 
-    def certifiable(
+    def certifiable_claims(
         self, execution_id: ExecutionId, phase_index: PhaseIndex, threshold: BasisPoints
     ) -> list[Claim]:
         """List the claims about a phase or task that have a quorum once the coalition adds its signatures."""
@@ -200,21 +206,21 @@ class Coalition:
         return found
 
     def certificate(self, claim: Claim) -> AnyCertificate | None:
-        """Assemble all available signatures, quorum or not. Return None if the claim names no existing table."""
+        """Aggregate all available signatures, even below quorum. Return None for an unknown operator table."""
         table = self._table(claim)
         if table is None:
             return None
-        about = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
+        signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
         signatures = self._signatures(claim)
         if not signatures:
-            return EcdsaCertificate(claim.reference_timestamp, about, b"")
+            return EcdsaCertificate(claim.reference_timestamp, signed_hash, b"")
         if isinstance(table, EcdsaOperatorTable):
-            return certify_ecdsa(table, about, signatures)
+            return certify_ecdsa(table, signed_hash, signatures)
         points = {operator: G1Point.from_bytes(signature) for operator, signature in signatures.items()}
-        return certify(table, about, points, self.ledger.home.backend)
+        return certify(table, signed_hash, points, self.ledger.home.backend)
 
     def certified_tick(self, claim: Claim) -> CertifiedTick | None:
-        """Return `certificate` in the format of a tick."""
+        """Build the claim's certificate in the format of a certified tick."""
         table, certificate = self._table(claim), self.certificate(claim)
         if table is None or certificate is None:
             return None
@@ -234,16 +240,18 @@ class Coalition:
     def _claim(
         self, execution_id: ExecutionId, index: PhaseIndex, round: Round, result: bytes
     ) -> Claim | None:
-        """Build the claim that a phase has this result: under its terms on the chain, or those signed speculatively."""
-        execution, home = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
+        """Build a claim for this result, using the phase's on-chain parameters or, if not started, speculative ones."""
+        execution, machine_settings = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
         started = None if execution is None else execution.phase(index).started
         if started is not None:
-            slot = phase_slot(home.chain_id, home.state_machine, started).in_round(round)
+            slot = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started).in_round(
+                round
+            )
             return Claim(slot, started.operator_set, started.inputs_hash, started.reference_timestamp, result)
         known = next(reversed(self._attested[execution_id, index]), None)
         return None if known is None else known._replace(slot=known.slot._replace(round=round), result=result)
 
-    def _recertified(self, message: Speculative, mutated: frozenset[str]) -> Speculative:
+    def _rebuild_certificates(self, message: Speculative, mutated: frozenset[str]) -> Speculative:
         if not message.certified or "certificate" in mutated or not mutated & {"certified", "slot"}:
             return message
 
@@ -254,24 +262,26 @@ class Coalition:
 
         return replace(message, certified=tuple(map(recertify, message.certified)))
 
-    def _tick(self, message: TickCertificate | SeriesProposal, tick: CertifiedTick) -> CertifiedTick:
+    def _rebuild_tick(self, message: TickCertificate | SeriesProposal, tick: CertifiedTick) -> CertifiedTick:
         claim = self._claim(message.slot.execution_id, message.slot.phase_index, tick.round, tick.value)
         if claim is None:
             return tick
         return self.certified_tick(claim._replace(slot=claim.slot._replace(tick=tick.tick))) or tick
 
 
-def observed_in(slot: Slot) -> ObservationSlot:
-    """Return the slot of the observations behind a proposal."""
+def observation_slot_for(slot: Slot) -> ObservationSlot:
+    """Return the slot of the observations on which a proposal in `slot` is based."""
     observed = slot.observation_slot
-    return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
+    return (
+        observed.at_tick(SPECULATIVE_OBSERVATION_TICK) if slot.round >= FIRST_SPECULATIVE_ROUND else observed
+    )
 
 
-def outgoing(*messages: Message) -> Outgoing:
+def encode_outgoing(*messages: Message) -> Outgoing:
     """Encode messages for the bus."""
     return [(str(subject_of(message)), encode(message)) for message in messages]
 
 
-def wrong(result: bytes) -> bytes:
+def corrupt_result(result: bytes) -> bytes:
     """Return the wrong result on which all Byzantine nodes agree."""
     return result[:-1] + bytes([result[-1] ^ 1]) if result else b"\x01"

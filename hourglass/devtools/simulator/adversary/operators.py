@@ -1,4 +1,4 @@
-"""Byzantine operators: production agents whose outgoing messages are replaced."""
+"""Byzantine operators: production agents whose outgoing messages are tampered with."""
 
 from collections import deque
 from collections.abc import Callable
@@ -9,29 +9,34 @@ from random import Random
 
 from hourglass.bls.curve import G1Point, hash_to_g1
 from hourglass.bls.signatures import default_backend
-from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, outgoing, wrong
+from hourglass.devtools.simulator.adversary.coalition import (
+    Coalition,
+    Outgoing,
+    corrupt_result,
+    encode_outgoing,
+)
 from hourglass.workflow import abi
 from messages.fields import BLS_SIGNATURE_BYTES
 from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, Message, decode
 
-FLOOD = 12
-"""The messages of a flood; more would only slow down the simulation."""
+FLOOD_SIZE = 12
+"""Number of messages in a flood. More would only slow down the simulation."""
 
 
 class Tactic(Enum):
-    """Ways to replace a message. All but the mutations need timing, collusion or bytes outside the schema."""
+    """Ways to tamper with a message: schema-driven mutations, timing, collusion and invalid bytes."""
 
-    HONEST = "send it unchanged"
+    HONEST = "send the message unchanged"
     SILENT = "send nothing"
-    MUTATE = "send a mutation instead"
-    EQUIVOCATE = "send it, and a mutation"
+    MUTATE = "send a mutated message instead"
+    EQUIVOCATE = "send both the message and a mutated copy"
     COLLUDE = "sign the same wrong value as the other Byzantine operators"
     CANCEL = "shift the signature by a point that another Byzantine operator subtracts"
     FLOOD = "send many validly signed values"
-    DELAY = "send it with the next message"
+    DELAY = "hold the message until the next message is sent"
     GARBAGE = "send random bytes"
-    OVERSIZE = "send the largest message that the bus takes"
+    OVERSIZE = "send the largest message that the bus accepts"
 
 
 TACTICS = (*Tactic, *[Tactic.MUTATE] * 5, *[Tactic.EQUIVOCATE] * 2)
@@ -39,7 +44,7 @@ TACTICS = (*Tactic, *[Tactic.MUTATE] * 5, *[Tactic.EQUIVOCATE] * 2)
 
 @dataclass(slots=True)
 class ByzantineOperator:
-    """Replaces the messages of one agent."""
+    """Tampers with the outgoing messages of one agent."""
 
     index: int
     coalition: Coalition
@@ -47,15 +52,15 @@ class ByzantineOperator:
     trace: Callable[[str], None]
     _delayed: deque[tuple[str, bytes]] = field(default_factory=deque)
 
-    def says(self, subject: str, data: bytes) -> Outgoing:
-        """Return the messages to send in place of the agent's."""
+    def tamper_with_message(self, subject: str, data: bytes) -> Outgoing:
+        """Return the messages to publish in place of the agent's message."""
         late = [self._delayed.popleft() for _ in range(len(self._delayed))]
-        self.coalition.overhear(data)
+        self.coalition.record_message(data)
         tactic = self.random.choice(TACTICS)
         self.trace(tactic.name)
-        return late + self._replaced(tactic, subject, data)
+        return late + self._apply_tactic(tactic, subject, data)
 
-    def _replaced(self, tactic: Tactic, subject: str, data: bytes) -> Outgoing:
+    def _apply_tactic(self, tactic: Tactic, subject: str, data: bytes) -> Outgoing:
         match tactic, decode(data):
             case Tactic.SILENT, _:
                 return []
@@ -64,14 +69,18 @@ class ByzantineOperator:
                 self.trace(", ".join(map(str, plays)))
                 return mutated if tactic is Tactic.MUTATE else [(subject, data), *mutated]
             case Tactic.COLLUDE, Attestation() as signed:
-                return outgoing(self._with_value(signed, wrong(signed.result)))
+                return encode_outgoing(self._with_value(signed, corrupt_result(signed.result)))
             case Tactic.COLLUDE, Observation() as observed:
                 # The last word is the value, also in a tick's observation.
-                return outgoing(self._with_value(observed, observed.observation.value[:-32] + _word(10**30)))
+                return encode_outgoing(
+                    self._with_value(observed, observed.observation.value[:-32] + _word(10**30))
+                )
             case Tactic.CANCEL, Attestation() as signed if len(signed.signature) == BLS_SIGNATURE_BYTES:
-                return outgoing(self._shifted(signed))
-            case Tactic.FLOOD, (Attestation() | Observation()) as answer:
-                return outgoing(*(self._with_value(answer, _word(number)) for number in range(FLOOD)))
+                return encode_outgoing(self._shift_signature(signed))
+            case Tactic.FLOOD, (Attestation() | Observation()) as response:
+                return encode_outgoing(
+                    *(self._with_value(response, _word(number)) for number in range(FLOOD_SIZE))
+                )
             case Tactic.DELAY, _:
                 self._delayed.append((subject, data))
                 return []
@@ -82,12 +91,14 @@ class ByzantineOperator:
             case _:
                 return [(subject, data)]
 
-    def _with_value(self, answer: Attestation | Observation, value: bytes) -> Message:
-        if isinstance(answer, Attestation):
-            return self.coalition.resigned(replace(answer, result=value))
-        return self.coalition.resigned(replace(answer, observation=replace(answer.observation, value=value)))
+    def _with_value(self, response: Attestation | Observation, value: bytes) -> Message:
+        if isinstance(response, Attestation):
+            return self.coalition.resign(replace(response, result=value))
+        return self.coalition.resign(
+            replace(response, observation=replace(response.observation, value=value))
+        )
 
-    def _shifted(self, signed: Attestation) -> Attestation:
+    def _shift_signature(self, signed: Attestation) -> Attestation:
         """Return σ + X, or σ − X for every second operator: the sum of two such signatures is valid."""
         point = hash_to_g1(sha256(repr(tuple(signed.slot)).encode()).digest())
         shift = point if self.index % 2 else -point

@@ -1,7 +1,7 @@
-"""The rules for every signature of an honest operator. Each check returns the broken rule, or None.
+"""The rules that every signature of an honest operator must satisfy. Each check returns the violation, or None.
 
-An operator reads the chain before it signs, so a signature is right if it is right for some block that was the head a
-moment ago. Only an injected fault of that very operator excuses older blocks.
+An operator reads the chain before signing, so a signature is valid if it matches any block that was recently the head.
+Older blocks are accepted only if a fault was injected into that same operator.
 """
 
 import asyncio
@@ -20,13 +20,13 @@ from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorize
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
 from hourglass.devtools.simulator.oracle.values import (
     AWAITED_DELIVERIES,
-    Ticks,
+    TickTimetable,
     claimed_ticks,
     computed_result,
-    number_in,
+    decode_trailing_int,
     tick_header,
 )
-from hourglass.devtools.simulator.workflows import is_seen
+from hourglass.devtools.simulator.workflows import is_plausible_observation
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI, REPORTS
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
@@ -47,13 +47,13 @@ from messages.types import Attestation, Observation
 Signed = Observation | Attestation
 SPECULATIVE_ROUND, SPECULATIVE_TICK = 2**31, 2**32 - 1
 HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
-READ_S = 2.5
+MAX_READ_TO_SIGN_S = 2.5
 """The longest time from a healthy operator's read of the chain to its signature."""
 RECOVERY_S = 60.0
-"""A fault excuses an operator for this long after it was last felt."""
+"""How long the oracle relaxes its timing checks after an injected fault last affected an operator."""
 CLOCK_PRECISION_S = 1e-3
 SERIES_SKEW_S = 1.0
-"""A series may be signed this much before its last tick is due, since its proposer's clock may be fast."""
+"""Tolerance for signing a series before its last tick is due, since the proposer's clock may be fast."""
 MAX_REPORT_LIFETIME_S = 3_600
 FINALITY_BLOCKS = 64
 """The depth of the simulated chain's finalized block."""
@@ -61,18 +61,18 @@ PHASE_INPUTS = keccak(b"PhaseInputs(bytes32 payloadHash,uint32[] dependencies,by
 
 
 @dataclass(slots=True)
-class Excuses:
-    """The injected faults that one operator has felt. Times are the event loop's."""
+class FaultExposure:
+    """The injected faults that have affected one operator and relax the oracle's checks. Times are event loop times."""
 
     slow_at: float = -inf
-    """The last time at which its endpoint lagged or stalled, or its handler was slow."""
+    """The last time the operator's endpoint lagged or stalled, or its handler was slow."""
     wrong_clock_at: float = -inf
-    wavering_results: set[bytes] = field(default_factory=set)
-    """Wrong results that its handlers returned."""
+    nondeterministic_results: set[bytes] = field(default_factory=set)
+    """Incorrect results that the operator's handlers returned because of an injected fault."""
 
 
-class Terms(NamedTuple):
-    """The terms under which a phase is open, or will open."""
+class AttemptParameters(NamedTuple):
+    """The parameters with which a phase attempt is open, or would open."""
 
     attempt: int
     operator_set: OperatorSetId
@@ -84,37 +84,37 @@ class Terms(NamedTuple):
 
 @dataclass(slots=True)
 class Oracle:
-    """Sees each signature when the signer makes it, and again on the bus."""
+    """Checks each honest signature when it is journaled or first published, independently of the agent's code."""
 
     history: ChainHistory
     byzantine: frozenset[Address]
-    """Operators that sign anything."""
+    """The Byzantine operators, which are assumed to sign anything."""
     broken: Callable[[str], None]
     epoch: int = 0
     """The true time at which the event loop's clock reads 0."""
     judged: Counter[str] = field(default_factory=Counter)
     """The number of signatures of each kind."""
-    excuses: dict[Address, Excuses] = field(default_factory=lambda: defaultdict(Excuses))
+    fault_exposure: dict[Address, FaultExposure] = field(default_factory=lambda: defaultdict(FaultExposure))
     committed: set[Address] = field(default_factory=set)
-    """Operators with `committed_to_judge`: not even a lost journal may make their rounds conflict."""
+    """Operators with `committed_to_judge`. They must not sign conflicting rounds, even after losing their journal."""
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
-    _journals: dict[Signed, int] = field(default_factory=dict)
+    _journal_losses: dict[Signed, int] = field(default_factory=dict)
 
     def clock(self) -> float:
-        """Return the true time."""
+        """Return the simulation's true Unix time."""
         return self.epoch + asyncio.get_running_loop().time()
 
-    def judge(self, signed: Signed, journal_losses: int) -> None:
-        """Judge a signature once. `journal_losses`: how often its operator has lost journal entries so far."""
+    def check_and_record(self, signed: Signed, journal_losses: int) -> None:
+        """Check and record a signature, unless already seen. `journal_losses` counts the operator's data losses."""
         if signed in self._known:
             return
         self._known.add(signed)
         self.history.update(self.clock())
         kind = kind_of(signed)
         self.judged[kind] += 1
-        self._journals[signed] = journal_losses
+        self._journal_losses[signed] = journal_losses
         if isinstance(signed, Observation):
             problem = self._check_repeated(signed)
             self._observations[signed.slot].append(signed)
@@ -123,37 +123,42 @@ class Oracle:
             self._attestations[signed.slot.observation_slot].append(signed)
         problem = problem or self.check(signed)
         if problem is not None:
-            self.broken(f"An honest operator signed the {kind} in {name_of(signed.slot)}, but {problem}.")
+            self.broken(f"An honest operator signed the {kind} in {format_slot(signed.slot)}, but {problem}.")
 
     def check(self, signed: Signed) -> str | None:
         """Check a signature that is made now against the recorded history, without recording it."""
         now = self.clock()
-        is_slow = now - self.epoch - self.excuses[signed.operator].slow_at < RECOVERY_S
-        heads = list(self.history.heads_since(-inf if is_slow else now - READ_S))
-        slot, home = signed.slot, self.history.ledger.home
+        is_slow = now - self.epoch - self.fault_exposure[signed.operator].slow_at < RECOVERY_S
+        heads = list(self.history.heads_since(-inf if is_slow else now - MAX_READ_TO_SIGN_S))
+        slot, machine_settings = signed.slot, self.history.ledger.home
         contract = {ContractKind.TASK: MAILBOX, ContractKind.REPORT: REPORTS}.get(
-            slot.kind, home.state_machine
+            slot.kind, machine_settings.state_machine
         )
-        if (slot.chain_id, slot.state_machine) != (home.chain_id, contract):
+        if (slot.chain_id, slot.state_machine) != (machine_settings.chain_id, contract):
             return "it is for another chain or contract"
         if slot.kind is ContractKind.PHASE:
             return (
-                _for_any(self._check_phase(signed, head) for head in heads)
-                or _for_any(check_cause(self.history, head, slot.execution_id) for head in heads)
+                _violation_unless_any_passes(self._check_phase(signed, head) for head in heads)
+                or _violation_unless_any_passes(
+                    check_cause(self.history, head, slot.execution_id) for head in heads
+                )
                 or self._check_time(signed, heads)
             )
         if isinstance(signed, Observation) or signed.slot.round != 0:
             return f"a {slot.kind} has neither observations nor rounds"
         check = self._check_task if slot.kind is ContractKind.TASK else self._check_report
-        return _for_any(check(signed, head) for head in heads)
+        return _violation_unless_any_passes(check(signed, head) for head in heads)
 
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
 
     def _check_repeated(self, signed: Observation) -> str | None:
-        """Observations can't be slashed, so a second one is harmless after the loss of a journal."""
+        """Check for a second observation in a slot. Observations are not slashable, so a journal loss permits one."""
         for earlier in self._observations[signed.slot]:
-            if earlier.operator == signed.operator and self._journals[earlier] == self._journals[signed]:
-                return "it has observed another value there"
+            if (
+                earlier.operator == signed.operator
+                and self._journal_losses[earlier] == self._journal_losses[signed]
+            ):
+                return "it had already observed another value in that slot"
         return None
 
     def _check_conflict(self, signed: Attestation, state: ContractState) -> str | None:
@@ -161,23 +166,24 @@ class Oracle:
         execution = state.executions.get(slot.execution_id)
         phases = () if execution is None else state.workflows[execution.workflow_id].definition.phases
         has_one_value = slot.tick != 0 or (
-            slot.phase_index < len(phases) and _computes(phases[slot.phase_index])
+            slot.phase_index < len(phases) and _is_deterministic(phases[slot.phase_index])
         )
         for earlier in self._attestations[slot.observation_slot]:
             if earlier.operator != signed.operator:
                 continue
             if earlier.slot == slot:
-                return "it has signed another digest there"
-            # Other operators can't be slashed across rounds. After the loss of a journal they sign round 0 anew.
+                return "it has signed another digest in that slot"
+            # Operators without `committed_to_judge` cannot be slashed across rounds, and may sign round 0 again after
+            # losing their journal.
             is_bound = (
                 slot.tick
                 or signed.operator in self.committed
-                or self._journals[earlier] == self._journals[signed]
+                or self._journal_losses[earlier] == self._journal_losses[signed]
             )
             if (
                 is_bound
                 and has_one_value
-                and _pinned(earlier) == _pinned(signed)
+                and _signed_parameters(earlier) == _signed_parameters(signed)
                 and earlier.result != signed.result
             ):
                 return f"it has signed another value under the same terms in round {earlier.slot.round}"
@@ -202,7 +208,7 @@ class Oracle:
             if terms.attempt == slot.attempt and (terms.is_open or _is_speculative(signed))
         ]
         if not candidates:
-            return "the attempt is neither open nor foretold by valid certificates"
+            return "the attempt is neither open nor justified speculatively by valid certificates"
         matching = next((terms for terms in candidates if _matches(signed, terms)), None)
         if matching is None:
             return "the phase has other inputs, another operator set or another table"
@@ -219,15 +225,17 @@ class Oracle:
         ):
             return "the phase has no ticks"
         if phase.phase_type is PhaseType.COORDINATION:
-            return self._check_agreed(signed, state, execution, phase)
+            return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation) or signed.slot.round not in HANDLER_ROUNDS:
             return "the phase has neither observations nor rounds"
         return self._check_computed(
             signed, computed_result(phase.name, execution.payload, matching.dependencies)
         )
 
-    def _terms(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> Iterator[Terms]:
-        """Yield the terms of an open phase, or all terms under which certificates that can exist would open it."""
+    def _terms(
+        self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
+    ) -> Iterator[AttemptParameters]:
+        """Yield an open phase's parameters or, for a pending phase, all that valid certificates could produce."""
         state = head.mined.state
         workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
         phases = workflow.definition.phases
@@ -237,7 +245,9 @@ class Oracle:
             if head.mined.header.timestamp <= started.deadline:
                 results = (result for _, result in execution.results(dependencies))
                 pinned = started.operator_set, started.reference_timestamp, started.inputs_hash
-                yield Terms(started.attempt, *pinned, dict(zip(names, results, strict=True)), True)
+                yield AttemptParameters(
+                    started.attempt, *pinned, dict(zip(names, results, strict=True)), True
+                )
         elif current.status is PhaseStatus.PENDING:
             operator_set = workflow.operator_set(index)
             table = state.tables[operator_set][-1].reference_timestamp
@@ -245,19 +255,21 @@ class Oracle:
                 *(self._outcomes(head, execution, dependency) for dependency in dependencies)
             ):
                 inputs = _inputs_hash(execution.payload, dependencies, outcome)
-                yield Terms(1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False)
+                yield AttemptParameters(
+                    1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False
+                )
 
     def _outcomes(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> list[bytes]:
-        """List a phase's result on the chain, or else the results for which a valid certificate can exist."""
+        """List a phase's on-chain result or, if it has none, every result for which a valid certificate could exist."""
         if (completed := execution.phase(index).completed) is not None:
             return [completed.result]
-        home, state = self.history.ledger.home, head.mined.state
+        machine_settings, state = self.history.ledger.home, head.mined.state
         phase = state.workflows[execution.workflow_id].definition.phases[index]
         found: list[bytes] = []
         for terms in self._terms(head, execution, index):
             slot = ObservationSlot(
-                home.chain_id,
-                home.state_machine,
+                machine_settings.chain_id,
+                machine_settings.state_machine,
                 execution.execution_id,
                 index,
                 Attempt(terms.attempt),
@@ -267,7 +279,7 @@ class Oracle:
         return found
 
     def _certifiable(
-        self, state: ContractState, slot: ObservationSlot, terms: Terms, phase: PhaseDefinition
+        self, state: ContractState, slot: ObservationSlot, terms: AttemptParameters, phase: PhaseDefinition
     ) -> list[bytes]:
         signers: dict[tuple[int, bytes], list[Address]] = defaultdict(list)
         for signed in self._attestations[slot]:
@@ -293,17 +305,24 @@ class Oracle:
         return signed > 0 and signed * 10_000 >= total * phase.consensus_threshold
 
     def _check_computed(self, signed: Attestation, expected: bytes) -> str | None:
-        if signed.result == expected or signed.result in self.excuses[signed.operator].wavering_results:
+        if (
+            signed.result == expected
+            or signed.result in self.fault_exposure[signed.operator].nondeterministic_results
+        ):
             return None
-        return f"the result is {number_in(expected)}, not {number_in(signed.result)}"
+        return f"the result is {decode_trailing_int(expected)}, not {decode_trailing_int(signed.result)}"
 
-    def _check_agreed(
+    def _check_median(
         self, signed: Signed, state: ContractState, execution: ExecutionState, phase: PhaseDefinition
     ) -> str | None:
         """Check an observation, or the median of a quorum's observations."""
         if isinstance(signed, Observation):
-            number = number_in(signed.observation.value)
-            return None if is_seen(number, execution.payload) else f"no source reported {number}"
+            number = decode_trailing_int(signed.observation.value)
+            return (
+                None
+                if is_plausible_observation(number, execution.payload)
+                else f"no source reported {number}"
+            )
         slot = signed.slot.observation_slot
         observed = [
             observation
@@ -316,9 +335,9 @@ class Oracle:
         pinned = signed.operator_set, signed.reference_timestamp
         if not self._is_quorum(state, pinned, (observation.operator for observation in observed), phase):
             return "no quorum has observed"
-        numbers = [number_in(observation.observation.value) for observation in observed]
-        if not min(numbers) <= number_in(signed.result) <= max(numbers):
-            return f"{number_in(signed.result)} is outside the range of honest observations"
+        numbers = [decode_trailing_int(observation.observation.value) for observation in observed]
+        if not min(numbers) <= decode_trailing_int(signed.result) <= max(numbers):
+            return f"{decode_trailing_int(signed.result)} is outside the range of honest observations"
         return None
 
     def _check_continuous(
@@ -327,7 +346,7 @@ class Oracle:
         state: ContractState,
         execution: ExecutionState,
         phase: PhaseDefinition,
-        terms: Terms,
+        terms: AttemptParameters,
     ) -> str | None:
         if _is_speculative(signed):
             return "a CONTINUOUS phase can't be signed speculatively"
@@ -337,9 +356,9 @@ class Oracle:
             value = signed.observation.value if isinstance(signed, Observation) else signed.result
             if slot.tick > ticks.total or not value.startswith(tick_header(phase, ticks, slot.tick)):
                 return "the phase has no such tick, or the value has another timestamp"
-            return self._check_agreed(signed, state, execution, phase)
+            return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation):
-            return "a series is not observed"
+            return "operators must not sign observations of a whole series"
         try:
             total, values = claimed_ticks(phase, ticks, signed.result)
         except ValueError as error:
@@ -359,7 +378,10 @@ class Oracle:
         if not (is_series or isinstance(signed, Observation)):
             return None
         timetables = [ticks for head in heads if (ticks := _ticks(head.mined.state, signed.slot)) is not None]
-        if not timetables or now - self.epoch - self.excuses[signed.operator].wrong_clock_at < RECOVERY_S:
+        if (
+            not timetables
+            or now - self.epoch - self.fault_exposure[signed.operator].wrong_clock_at < RECOVERY_S
+        ):
             return None
         due = min(ticks.timestamp(signed.slot.tick or ticks.total) for ticks in timetables)
         # A block whose timestamp is ahead of the true time moves the chain's clock, which operators follow.
@@ -372,11 +394,15 @@ class Oracle:
     # ── Tasks and reports ─────────────────────────────────────────────────────────────────────────────
 
     def _check_task(self, signed: Attestation, head: RecordedBlock) -> str | None:
-        kept = head.mined.state.tasks.get(TaskHash(signed.slot.execution_id))
-        if kept is None or kept.verified is not None or head.mined.header.timestamp > kept.created.deadline:
+        task_state = head.mined.state.tasks.get(TaskHash(signed.slot.execution_id))
+        if (
+            task_state is None
+            or task_state.verified is not None
+            or head.mined.header.timestamp > task_state.created.deadline
+        ):
             return "the task is not open"
-        task = kept.created
-        if _pinned(signed) != (
+        task = task_state.created
+        if _signed_parameters(signed) != (
             task.operator_set,
             task.reference_timestamp,
             _inputs_hash(task.payload, (), ()),
@@ -389,16 +415,16 @@ class Oracle:
             head.mined.state, signed.operator, signed.operator_set, signed.reference_timestamp
         ):
             return "the operator is not in the table"
-        (report,) = load_contract("Reports").answer("reportOf", signed.result)
+        (report,) = load_contract("Reports").decode_result("reportOf", signed.result)
         destination, (account, *_), _, certified = report
         if expiry := signed.result[len(abi.encode([REPORT_ABI], [report])) :]:
-            lifetime_s = number_in(expiry) - head.mined.header.timestamp
+            lifetime_s = decode_trailing_int(expiry) - head.mined.header.timestamp
             if not 0 < lifetime_s <= MAX_REPORT_LIFETIME_S:
                 return f"it expires in {lifetime_s} s"
         execution_id, number, workflow_id, *_, initiator, _, index, _, payload, result = certified
         consumer = self.history.ledger.remote_consumers.get((workflow_id, index, destination))
         if consumer is None or consumer.account != account:
-            return "the creator has not named that consumer"
+            return "the creator has not configured that consumer"
         final = head.ancestor(head.number - min(consumer.confirmations or 0, FINALITY_BLOCKS))
         execution = None if final is None else final.mined.state.executions.get(execution_id)
         completed = None if execution is None else execution.phase(index).completed
@@ -410,11 +436,15 @@ class Oracle:
             execution.initiator,
             execution.payload,
         )
-        return None if (number, workflow_id, initiator, payload) == truth else "it misdescribes the execution"
+        return (
+            None
+            if (number, workflow_id, initiator, payload) == truth
+            else "the report's execution details do not match the chain"
+        )
 
 
 def kind_of(signed: Signed) -> str:
-    """Name the kind of a signature, for counts and violations."""
+    """Return a label for the kind of signature, for use in counters and violation messages."""
     if signed.slot.kind is not ContractKind.PHASE:
         return str(signed.slot.kind)
     noun = type(signed).__name__.lower()
@@ -423,14 +453,14 @@ def kind_of(signed: Signed) -> str:
     return f"tick {noun}" if signed.slot.tick else noun
 
 
-def name_of(slot: ObservationSlot | Slot) -> str:
-    """Name a slot for a violation."""
+def format_slot(slot: ObservationSlot | Slot) -> str:
+    """Format a slot for a violation message."""
     name = f"phase {slot.phase_index} of 0x{slot.execution_id.hex()[:8]}, attempt {slot.attempt}, tick {slot.tick}"
     return f"{name}, round {slot.round}" if isinstance(slot, Slot) else name
 
 
-def _for_any(problems: Iterable[str | None]) -> str | None:
-    """Return None if any block has no problem, and otherwise the latest block's problem."""
+def _violation_unless_any_passes(problems: Iterable[str | None]) -> str | None:
+    """Return None if the check passed for any block, otherwise the violation found for the latest block."""
     first = None
     for problem in problems:
         if problem is None:
@@ -445,18 +475,18 @@ def _is_speculative(signed: Signed) -> bool:
     return signed.slot.round >= SPECULATIVE_ROUND
 
 
-def _computes(phase: PhaseDefinition) -> bool:
+def _is_deterministic(phase: PhaseDefinition) -> bool:
     return phase.phase_type not in (PhaseType.COORDINATION, PhaseType.CONTINUOUS)
 
 
-def _pinned(signed: Attestation) -> tuple[OperatorSetId, ReferenceTimestamp, bytes]:
+def _signed_parameters(signed: Attestation) -> tuple[OperatorSetId, ReferenceTimestamp, bytes]:
     return signed.operator_set, signed.reference_timestamp, signed.inputs_hash
 
 
-def _matches(signed: Signed, terms: Terms) -> bool:
+def _matches(signed: Signed, terms: AttemptParameters) -> bool:
     if isinstance(signed, Observation):
         return (signed.operator_set, signed.inputs_hash) == (terms.operator_set, terms.inputs_hash)
-    return _pinned(signed) == (terms.operator_set, terms.reference_timestamp, terms.inputs_hash)
+    return _signed_parameters(signed) == (terms.operator_set, terms.reference_timestamp, terms.inputs_hash)
 
 
 def _is_member(
@@ -470,7 +500,7 @@ def _number_of(state: ContractState, execution: ExecutionState) -> int:
     return list(state.executions).index(execution.execution_id) + 1
 
 
-def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> Ticks | None:
+def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
     """Return the timetable of the slot's attempt; None unless that is the latest attempt of a CONTINUOUS phase."""
     execution = state.executions.get(slot.execution_id)
     started = None if execution is None else execution.phase(slot.phase_index).started
@@ -479,7 +509,9 @@ def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> Ticks | None:
     phase = state.workflows[execution.workflow_id].definition.phases[slot.phase_index]
     if phase.phase_type is not PhaseType.CONTINUOUS:
         return None
-    return Ticks.of(phase, state.openings[slot.execution_id, slot.phase_index].at, started.deadline)
+    return TickTimetable.of(
+        phase, state.attempt_starts[slot.execution_id, slot.phase_index].at, started.deadline
+    )
 
 
 def _inputs_hash(payload: bytes, dependencies: Iterable[int], results: Iterable[bytes]) -> bytes:

@@ -1,4 +1,4 @@
-"""Registers a definition's consumers with the contract `Deliveries`."""
+"""Registers a workflow definition's consumer contracts with the `Deliveries` contract."""
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -14,7 +14,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, Wo
 
 
 async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliveries:
-    """The contract named in the settings. Raises ConfigError(INVALID_CONFIG) without one."""
+    """Return a client for `chain.deliveries`. Raises `ConfigError(INVALID_CONFIG)` if that setting is absent."""
     found = await open_deliveries(chain, config)
     if found is None:
         raise ConfigError(
@@ -28,39 +28,40 @@ async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliver
 async def deliveries_for(
     definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
 ) -> EvmDeliveries | None:
-    """The same; None if it is missing and the definition does not need it."""
+    """Return a client for `chain.deliveries`, or None if the setting is absent and the workflow has no consumers."""
     return await (require_deliveries if definition.consumers else open_deliveries)(chain, config)
 
 
-async def name_consumers(
+async def set_consumers(
     sender: TransactionSender,
     deliveries: Deliveries | None,
     workflow_id: WorkflowId,
     definition: WorkflowDefinition,
 ) -> int:
-    """Set the registered workflow's consumers as this definition says; returns the gas used, 0 if nothing changed.
+    """Update a registered workflow's on-chain consumers to match `definition`.
 
-    It may be repeated after an interruption. Raises ChainError.
+    Returns the gas used, which is 0 if nothing changed. The function is idempotent, so it can be called again after an
+    interruption. Raises `ChainError`.
     """
     if deliveries is None:
         return 0
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = definition.consumers.get(index)
-        known = await deliveries.consumer_of(workflow_id, index)
-        if known == wanted:
+        current = await deliveries.consumer_of(workflow_id, index)
+        if current == wanted:
             continue
-        call = naming(deliveries.address, workflow_id, index, wanted)
+        call = build_set_consumer_call(deliveries.address, workflow_id, index, wanted)
         gas_used += (await sender.send(call)).gas_used
     return gas_used
 
 
-def naming(
+def build_set_consumer_call(
     deliveries: Address, workflow_id: WorkflowId, phase_index: PhaseIndex, wanted: Consumer | None
 ) -> CallContract:
-    """The call that sets this consumer for the phase's results; None: removes it."""
-    named = wanted or Consumer(ZERO_ADDRESS)
+    """Build the `setConsumer` call for a phase. If `wanted` is None, the call removes the phase's consumer."""
+    consumer = wanted or Consumer(ZERO_ADDRESS)
     data = load_contract("Deliveries").call(
-        "setConsumer", workflow_id, phase_index, str(named.account), named.gas_limit
+        "setConsumer", workflow_id, phase_index, str(consumer.account), consumer.gas_limit
     )
     return CallContract(deliveries, data)

@@ -1,4 +1,4 @@
-"""Registers a definition's consumers on other chains with the contract `Reports`."""
+"""Registers a workflow definition's destination-chain consumers with the `Reports` contract."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -17,9 +17,9 @@ from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
 async def reports_for(
     definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
 ) -> EvmReports | None:
-    """The contract named in the settings; None if it is missing and the definition does not need it.
+    """Return a client for `chain.reports`, or None if that setting is absent.
 
-    Raises ConfigError(INVALID_CONFIG) if it does.
+    Raises `ConfigError(INVALID_CONFIG)` if the setting is absent and the workflow has cross-chain consumers.
     """
     found = await open_reports(chain, config)
     if found is None and definition.remote_consumers:
@@ -31,36 +31,39 @@ async def reports_for(
     return found
 
 
-async def name_remote_consumers(
+async def set_remote_consumers(
     sender: TransactionSender,
     reports: EvmReports | None,
     workflow_id: WorkflowId,
     definition: WorkflowDefinition,
     others: Iterable[int] = (),
 ) -> int:
-    """Set the registered workflow's consumers on other chains as this definition says.
+    """Update a registered workflow's destination-chain consumers to match `definition`.
 
-    Returns the gas used, 0 if nothing changed. `others`: chains of which the definition may name no consumer any more.
-    It may be repeated after an interruption. Raises ChainError.
+    `others` lists additional chain IDs to check, so that consumers dropped from the definition are removed. Returns the
+    gas used, which is 0 if nothing changed. The function is idempotent, so it can be called again after an
+    interruption. Raises `ChainError`.
     """
     if reports is None:
         return 0
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = {
-            one.chain_id: _settled(one, reports.chain.chain_id)
-            for one in definition.phases[index].remote_consumers
+            consumer.chain_id: _with_default_confirmations(consumer, reports.chain.chain_id)
+            for consumer in definition.phases[index].remote_consumers
         }
-        for which in sorted({*others, *(one for one in wanted if one is not None)}):
-            chain_id = ChainId(which)
+        for destination in sorted(
+            {*others, *(wanted_chain for wanted_chain in wanted if wanted_chain is not None)}
+        ):
+            chain_id = ChainId(destination)
             if await reports.consumer_of(workflow_id, index, chain_id) != wanted.get(chain_id):
-                call = reports.naming(workflow_id, index, chain_id, wanted.get(chain_id))
+                call = reports.build_set_consumer_call(workflow_id, index, chain_id, wanted.get(chain_id))
                 gas_used += (await sender.send(call)).gas_used
     return gas_used
 
 
-def _settled(consumer: Consumer, home: ChainId) -> Consumer:
+def _with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
     """Apply the default for `confirmations`: finality, except on a local chain, which may mine only on demand."""
     if consumer.confirmations is not None:
         return consumer
-    return replace(consumer, confirmations=0 if home == LOCAL_CHAIN else UNTIL_FINALIZED)
+    return replace(consumer, confirmations=0 if source_chain == LOCAL_CHAIN else UNTIL_FINALIZED)

@@ -1,4 +1,4 @@
-"""The contract `RemoteDeliveries` on another chain, through an endpoint of that chain."""
+"""JSON-RPC client for the `RemoteDeliveries` contract on a destination chain."""
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
@@ -14,14 +14,14 @@ from hourglass.chain.endpoints.advice import AdvisedRequests, advised
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
-from hourglass.extensions.delivery.contracts.recent_views import RecentViews
+from hourglass.extensions.delivery.contracts.recent_views import ViewCache
 from hourglass.extensions.delivery.contracts.reports_port import (
+    ConsumerRegistration,
     DeliverReport,
-    NamedConsumer,
+    RemoteDeliveriesConfig,
     RemoteLimits,
-    RemoteTerms,
 )
-from hourglass.extensions.delivery.contracts.simulation import gas_to_deliver
+from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     Address,
@@ -34,85 +34,93 @@ from hourglass.workflow.identifiers import (
 )
 
 WORD_BITS = 256
-TERMS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold")
+CONFIG_VIEWS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold")
 
 
 @dataclass(slots=True)
 class EvmRemoteDeliveries(DeployedContract):
-    """A `port.RemoteDeliveries`. It sends no request before it is asked something: the chain may be down."""
+    """Implements `port.RemoteDeliveries`. Construction sends no request, because the destination chain may be down."""
 
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
-    _terms: RemoteTerms | None = field(default=None, init=False)
-    _recent: RecentViews = field(default_factory=RecentViews, init=False)
+    _terms: RemoteDeliveriesConfig | None = field(default=None, init=False)
+    _recent: ViewCache = field(default_factory=ViewCache, init=False)
 
     @property
     def chain_id(self) -> ChainId:
-        """The other chain."""
+        """The ID of the destination chain."""
         return self.chain.chain_id
 
-    async def terms(self) -> RemoteTerms:
-        """What the contract believes. At a wrong endpoint or address it raises ChainError(WRONG_CHAIN |
-        CONTRACT_MISSING)."""
+    async def terms(self) -> RemoteDeliveriesConfig:
+        """Return the contract's immutable configuration, which is cached after the first read.
+
+        Raises `ChainError(WRONG_CHAIN | CONTRACT_MISSING)` if the RPC endpoint or the address is wrong.
+        """
         if self._terms is None:
-            with self._named():
+            with self._label_errors_with_chain():
                 await self.chain.check_id()
-                home, reports, verifier, avs, number, threshold = [await self.read_one(one) for one in TERMS]
-                limits = await self._limits()
-            self._terms = RemoteTerms(home, reports, verifier, OperatorSetId(avs, number), threshold, limits)
+                source_chain, reports, verifier, avs, number, threshold = [
+                    await self.read_one(view) for view in CONFIG_VIEWS
+                ]
+                limits = await self._read_limits()
+            self._terms = RemoteDeliveriesConfig(
+                source_chain, reports, verifier, OperatorSetId(avs, number), threshold, limits
+            )
         return self._terms
 
-    async def _limits(self) -> RemoteLimits | None:
+    async def _read_limits(self) -> RemoteLimits | None:
         try:
             return RemoteLimits(await self.read_one("minStake"), await self.read_one("maxTableAge"))
         except RevertedError:
             return None
 
-    async def newest_table(self) -> ReferenceTimestamp:
-        """The stake table by which the contract judges now."""
+    async def latest_table_timestamp(self) -> ReferenceTimestamp:
+        """Return the reference timestamp of the operator table that the contract currently verifies against."""
         terms = await self.terms()
-        with self._named():
-            (newest,) = await self.chain.view(
+        with self._label_errors_with_chain():
+            (latest_timestamp,) = await self.chain.view(
                 load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", terms.operator_set
             )
-        if not newest:
+        if not latest_timestamp:
             detail = f"Chain {self.chain_id} has no stake table of operator set {terms.operator_set} yet."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        return ReferenceTimestamp(newest)
+        return ReferenceTimestamp(latest_timestamp)
 
     async def is_delivered(
         self,
         workflow_id: WorkflowId,
         phase_index: PhaseIndex,
         number: int,
-        named: NamedConsumer | None = None,
+        named: ConsumerRegistration | None = None,
     ) -> bool:
-        """Return True if the result was delivered; with `named`, only if that consumer can no longer get it.
+        """Return True if the result was delivered. With `named`, also require that this consumer cannot receive it
+        again.
 
-        One request covers 256 executions.
+        A single RPC request covers 256 executions.
         """
         word, bit = divmod(number, WORD_BITS)
         function = "deliveredAmong" if named is None else "deliveredAmongFor"
-        with self._named():
+        with self._label_errors_with_chain():
             bits = await self._recent.read_one(self, function, workflow_id, phase_index, word, *(named or ()))
         return bool(bits >> bit & 1)
 
     async def prepare(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
-        """Simulate the delivery."""
+        """Simulate the delivery of a report, and return the call to send or the reason why it would fail."""
         data = self.contract.call("deliver", report, certificate)
-        with self._named():
-            found = await gas_to_deliver(self.chain, self.address, data, sender)
+        with self._label_errors_with_chain():
+            found = await estimate_delivery_gas(self.chain, self.address, data, sender)
             if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:
-                # The table was replaced or disabled meanwhile, say: the consumer is never given up for that.
+                # The consumer is not at fault (for example, the table was replaced or disabled), so the delivery must
+                # not be abandoned.
                 raise ChainError(found.reason, found.error)
         if isinstance(found, DeliveryRefusal):
             return found
         return DeliverReport(self.address, data, min_gas=found, execution_id=execution_id)
 
     @contextmanager
-    def _named(self) -> Iterator[None]:
-        """Name the chain and its settings in errors: a node may serve several."""
+    def _label_errors_with_chain(self) -> Iterator[None]:
+        """Add the chain ID and its settings to errors, because a node may serve several destination chains."""
         try:
             with advised(partial(destination_advice, self.chain_id)):
                 yield
@@ -122,13 +130,18 @@ class EvmRemoteDeliveries(DeployedContract):
 
 
 @asynccontextmanager
-async def open_remote(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
-    """Open the contract at `state_machine` of these settings, without a request. `monotonic`: for commands."""
+async def open_remote_deliveries(
+    config: ChainConfig, monotonic: bool = False
+) -> AsyncIterator[EvmRemoteDeliveries]:
+    """Open a client for the contract at `config.state_machine`, without sending a request.
+
+    CLI commands pass `monotonic=True`.
+    """
     async with AsyncExitStack() as stack:
         opened = await open_endpoints(config, stack, monotonic=monotonic, lazy=True)
         rpc = AdvisedRequests(opened, config.advice_for)
         address = Address.parse(config.state_machine)
-        # Its state machine is nobody's: no event of the contract is taken for one of a workflow.
+        # The destination chain has no state machine. This address emits no workflow events, so none are decoded.
         chain = EvmChain(rpc, ChainId(config.chain_id), address, load_contract("WorkflowStateMachine"))
         chain.max_lag = config.max_lag
         yield EvmRemoteDeliveries(chain, address)

@@ -1,6 +1,7 @@
-"""Results for consumer contracts: each that is owed (owed_results.py) is simulated, and sent if the consumer takes it.
+"""The aggregator job that delivers certified results to consumer contracts.
 
-No phase waits for a consumer, but one whose condition is a delivery.
+The job simulates each pending delivery (see `pending_results.py`) and sends it if the consumer accepts the result.
+Phases do not wait for deliveries, unless a phase has a delivery as its condition.
 """
 
 import asyncio
@@ -11,12 +12,19 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import DELIVERY, MOST_PAID_FOR_STRANGERS, OVER, Waits, WorkState, insist
+from aggregator.leader_rotation import (
+    DELIVERY_RETRY_POLICY,
+    MAX_UNSPONSORED_REVERTS,
+    TERMINAL_STATES,
+    RetryPolicy,
+    WorkState,
+    retry_forever,
+)
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
-from hourglass.chain.block_time import REWIND, Span
+from hourglass.chain.block_time import MAX_REWIND_SPAN, Span
 from hourglass.chain.calls import SubmitPhaseResult
-from hourglass.chain.past_events import Earlier
+from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
@@ -25,265 +33,310 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliverResult,
     DeliveryRefusal,
     LoggedDeliveryEvent,
-    Refused,
+    RefusalOutcome,
 )
-from hourglass.extensions.delivery.contracts.receivers import REMEDY
-from hourglass.extensions.delivery.jobs.pending_results import OwedResult, OwedResults, Place
+from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
+from hourglass.extensions.delivery.jobs.pending_results import (
+    PendingDeliveries,
+    PendingDelivery,
+    WorkflowPhase,
+)
 from hourglass.reasons import Reason
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
-OWNERS_AGAIN_S = 60.0
-"""After it could not be found out who has started executions. That decides the order of results only."""
-POOL_LOOKS, POOL_LOOK_S = 12, 0.25
-"""How often, and how many seconds apart, an endpoint is asked for what a result in its pool leads to."""
-LATEST = Span(1_000, 1_000)
-"""Earlier ones whose results are known before any is delivered: most that are owed at a start have just completed."""
+SPONSORSHIP_RETRY_S = 60.0
+"""Retry delay after a failure to read which initiators are sponsored. Sponsorship only affects delivery order."""
+MEMPOOL_POLLS, MEMPOOL_POLL_INTERVAL_S = 12, 0.25
+"""Number and interval (seconds) of simulations while waiting for a result to reach the endpoint's mempool."""
+INITIAL_BACKFILL = Span(1_000, 1_000)
+"""History to backfill before the first delivery. Most deliveries that are pending at startup are recent."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(eq=False, kw_only=True)
-class DeliveryWork(Work[OwedResult]):
-    """Owned by the event loop."""
+class DeliveryWork(Work[PendingDelivery]):
+    """Delivers pending results on one chain. Must only be used from the event loop."""
 
-    at_once = 32
-    for_creators = 24
+    max_concurrency = 32
+    reserved_for_sponsored = 24
 
     name: str = "deliveries"
     deliveries: Deliveries
     send: SendCall
-    waits: Waits = DELIVERY
+    waits: RetryPolicy = DELIVERY_RETRY_POLICY
     delivered: Callable[[ExecutionId], None] = lambda _: None
-    """Told of each execution in which a consumer has just acted on a result, whoever delivered it."""
-    read_again: Callable[[], None] = lambda: None
-    """Has the chain's history read again: events must have been left out."""
+    """Callback invoked with the execution ID when a consumer processes a result, whichever node delivered it."""
+    request_rescan: Callable[[], None] = lambda: None
+    """Callback that triggers a rescan of the chain's history after missed events are detected."""
     is_stream: Callable[[WorkflowId, PhaseIndex], Awaitable[bool]] | None = None
-    """Is the phase a stream? Its feeds get values (`stream_feeds.py`), and not its result. None: no phase is."""
-    owed: OwedResults = field(default_factory=OwedResults)
-    given_up: int = 0
-    """Deliveries, since the start."""
-    _is_following: bool = False
-    """Has it caught up with the newest block?"""
-    _has_read_latest: bool = False
-    """The latest earlier results, too: those of one workflow arrive in order, if they can."""
-    _unprotected: set[Place] = field(default_factory=set)
-    """The places whose consumers strangers can have act, and of which the log has said so."""
-    _latest: dict[Place, asyncio.Event] = field(default_factory=dict)
-    """Set once the latest result that was chosen for a consumer has been simulated."""
-    _order: dict[OwedResult, tuple[asyncio.Event | None, asyncio.Event]] = field(default_factory=dict)
-    """The event of the result before each that is under way, and its own."""
-    _unknown: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when events may not tell all about a result."""
+    """Returns True for a stream phase, whose feed receives values (`stream_feeds.py`) instead of the phase's result.
 
-    # ── What is owed ──────────────────────────────────────────────────────────────────────────────────
+    None means that no phase is a stream.
+    """
+    pending: PendingDeliveries = field(default_factory=PendingDeliveries)
+    given_up: int = 0
+    """The number of deliveries abandoned since the node started."""
+    _is_following: bool = False
+    """True once the job has caught up with the head block."""
+    _has_recent_history: bool = False
+    """True once recent history is backfilled. Deliveries wait for the backfill, to keep a workflow's results in order.
+    """
+    _unprotected: set[WorkflowPhase] = field(default_factory=set)
+    """Phases for which the job has already logged that third parties can deliver to the consumer."""
+    _last_simulation: dict[WorkflowPhase, asyncio.Event] = field(default_factory=dict)
+    """For each phase, an event that is set when its most recently scheduled delivery has been simulated."""
+    _simulation_order: dict[PendingDelivery, tuple[asyncio.Event | None, asyncio.Event]] = field(
+        default_factory=dict
+    )
+    """For each in-flight delivery, the "simulated" events of the preceding delivery and of the delivery itself."""
+    _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when a result may need data that events do not provide and that must be read from the contracts."""
+
+    # ── Tracking pending deliveries ───────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
-        """Read the events anew."""
-        self.owed = OwedResults(first, self.waits)
-        self._is_following = self._has_read_latest = False
+        """Discard all state and start following events from block `first`."""
+        self.pending = PendingDeliveries(first, self.waits)
+        self._is_following = self._has_recent_history = False
 
     def add(self, logged: Any) -> None:
-        """An event."""
+        """Apply a new chain event to the set of pending deliveries."""
         if isinstance(logged, LoggedEvent | LoggedDeliveryEvent):
-            self.owed.add(logged.block, logged.event, self.now)
+            self.pending.add(logged.block, logged.event, self.now)
             if isinstance(logged.event, Delivered) and self._is_following:
                 self.delivered(logged.event.execution_id)
 
-    def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """What happened before."""
+    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+        """Apply a batch of backfilled historical events."""
         events = [
-            (one.block, one.event)
-            for one in earlier.events
-            if isinstance(one, LoggedEvent | LoggedDeliveryEvent)
+            (logged.block, logged.event)
+            for logged in earlier.events
+            if isinstance(logged, LoggedEvent | LoggedDeliveryEvent)
         ]
-        self.owed.add_earlier(events, self.now, earlier.is_last)
-        if earlier.is_last or self.owed.first - earlier.first >= LATEST.blocks(self.turns.pace.block_s):
-            self._has_read_latest = True
-        self._look()
+        self.pending.add_earlier(events, self.now, earlier.is_last)
+        if earlier.is_last or self.pending.first - earlier.first >= INITIAL_BACKFILL.blocks(
+            self.turns.pace.block_s
+        ):
+            self._has_recent_history = True
+        self._wake_if_pending()
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """After a reorg."""
-        self.owed.rewind(first_removed, self.now)
+        """Undo the events of blocks that a reorg removed."""
+        self.pending.rewind(first_removed, self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Results may have become due."""
+        """Wake the job on a new head block, because deliveries may have become due."""
         self._is_following = True
-        self.owed.rewind_blocks = REWIND.blocks(head.block_s)
-        self._look()
+        self.pending.rewind_blocks = MAX_REWIND_SPAN.blocks(head.block_s)
+        self._wake_if_pending()
 
-    def _look(self) -> None:
-        if not self.owed.is_idle:
-            self._unknown.set()
-            self.news.set()
+    def _wake_if_pending(self) -> None:
+        if not self.pending.is_idle:
+            self._needs_lookup.set()
+            self.wakeup.set()
 
-    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """What events do not tell."""
-        return self._learn(), self._learn_owners()
+    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the background tasks that read from the contracts the data that events do not provide."""
+        return self._fetch_missing_details(), self._fetch_sponsorship()
 
-    async def _learn(self) -> None:
-        """Ask for what events have not told yet of new results."""
+    async def _fetch_missing_details(self) -> None:
+        """Read the missing workflow IDs, execution numbers and consumers of new results from the contracts."""
         while True:
-            await self._unknown.wait()
-            self._unknown.clear()
-            owed, contract = self.owed, self.deliveries
-            await self._learn_count()
-            for execution in owed.unknown_executions:
-                workflow = await insist(partial(contract.workflow_of, execution), what="deliveries")
+            await self._needs_lookup.wait()
+            self._needs_lookup.clear()
+            pending, contract = self.pending, self.deliveries
+            await self._fetch_execution_count()
+            for execution in pending.unknown_executions:
+                workflow = await retry_forever(partial(contract.workflow_of, execution), what="deliveries")
                 if workflow is not None:
-                    number = await insist(partial(contract.number_of, execution), what="deliveries")
-                    owed.know_execution(execution, workflow, number)
-            for place in owed.unknown_places:
-                consumer = await insist(partial(contract.consumer_of, *place), what="deliveries")
-                owed.know_consumer(place, consumer)
-            self.news.set()
+                    number = await retry_forever(partial(contract.number_of, execution), what="deliveries")
+                    pending.record_execution(execution, workflow, number)
+            for phase_key in pending.phases_with_unknown_consumer:
+                consumer = await retry_forever(partial(contract.consumer_of, *phase_key), what="deliveries")
+                pending.record_consumer(phase_key, consumer)
+            self.wakeup.set()
 
-    async def _learn_count(self) -> None:
-        owed = self.owed
-        if owed.started_before is None:
-            read = partial(self.deliveries.executions_before, owed.first)
-            owed.know_count(await insist(read, what="deliveries"))
+    async def _fetch_execution_count(self) -> None:
+        pending = self.pending
+        if pending.started_before is None:
+            read = partial(self.deliveries.executions_before, pending.first)
+            pending.set_execution_count(await retry_forever(read, what="deliveries"))
 
-    async def _learn_owners(self) -> None:
+    async def _fetch_sponsorship(self) -> None:
         while True:
-            await self.news.wait()
+            await self.wakeup.wait()
             try:
-                for workflow, initiator in self.owed.unknown_starts:
-                    is_own = await self.deliveries.is_own_start(workflow, initiator)
-                    self.owed.owners.learn((workflow, initiator), is_own)
+                for workflow, initiator in self.pending.unknown_initiators:
+                    is_sponsored = await self.deliveries.is_sponsored_initiator(workflow, initiator)
+                    self.pending.sponsorship.record_sponsorship((workflow, initiator), is_sponsored)
             except Exception as error:
                 log.warning("it is unknown whose executions results come from", error=str(error))
-                await asyncio.sleep(OWNERS_AGAIN_S)
+                await asyncio.sleep(SPONSORSHIP_RETRY_S)
             await asyncio.sleep(1.0)
 
-    # ── Bringing it ───────────────────────────────────────────────────────────────────────────────────
+    # ── Sending deliveries ────────────────────────────────────────────────────────────────────────────
 
-    def due(self) -> Iterable[OwedResult]:
-        """All that is owed, in the order of completion."""
-        return self.owed.open() if self._has_read_latest else ()
+    def due(self) -> Iterable[PendingDelivery]:
+        """Return the pending deliveries in the order in which their phases completed."""
+        return self.pending.undelivered() if self._has_recent_history else ()
 
-    def ready_at(self, one: OwedResult) -> float:
-        """The order of aggregators is the same for all executions of a workflow: taken by different ones, a later
-        result could arrive first, and then many consumers refuse the earlier one."""
-        if one.progress.state in OVER or self.owed.consumer_of(*one.place) is None:
+    def ready_at(self, delivery: PendingDelivery) -> float:
+        """Return the time at which this node may send the delivery, or infinity if it should not be sent.
+
+        All executions of a workflow share one leader rotation. With different leaders, a later result could arrive
+        first, and many consumers would then reject the earlier result.
+        """
+        if (
+            delivery.progress.state in TERMINAL_STATES
+            or self.pending.consumer_of(*delivery.workflow_phase) is None
+        ):
             return float("inf")
-        if self.is_strangers(one) and self.owed.owners.reverts(one.place) >= MOST_PAID_FOR_STRANGERS:
+        if (
+            self.is_unsponsored(delivery)
+            and self.pending.sponsorship.revert_count(delivery.workflow_phase) >= MAX_UNSPONSORED_REVERTS
+        ):
             return float("inf")
-        return self.turns.begins_at(one.progress, ExecutionId(one.workflow_id), one.arguments.phase_index)
+        return self.turns.turn_starts_at(
+            delivery.progress, ExecutionId(delivery.workflow_id), delivery.arguments.phase_index
+        )
 
-    def group_of(self, one: OwedResult) -> Hashable:
-        """No workflow keeps another one's results waiting."""
-        return one.place
+    def group_of(self, delivery: PendingDelivery) -> Hashable:
+        """Group by workflow and phase, so that one workflow cannot starve another."""
+        return delivery.workflow_phase
 
-    def is_strangers(self, one: OwedResult) -> bool:
-        """Is it a result of a stranger's execution?"""
-        return self.owed.owners.is_strangers(one.start)
+    def is_unsponsored(self, delivery: PendingDelivery) -> bool:
+        """Return True if the result comes from an unsponsored (third-party) execution."""
+        return self.pending.sponsorship.is_unsponsored(delivery.start)
 
-    def chosen(self, one: OwedResult) -> None:
-        """A consumer's results are simulated and sent one after another. None waits until the one before is mined."""
-        self._order[one] = self._latest.get(one.place), asyncio.Event()
-        self._latest[one.place] = self._order[one][1]
+    def on_scheduled(self, delivery: PendingDelivery) -> None:
+        """Queue the delivery behind the previous one for the same consumer.
 
-    async def do(self, one: OwedResult) -> None:
-        """Simulate and send it."""
-        before, simulated = self._order.pop(one)
+        A consumer's deliveries are simulated and sent in order, without waiting for the previous one to be mined.
+        """
+        self._simulation_order[delivery] = self._last_simulation.get(delivery.workflow_phase), asyncio.Event()
+        self._last_simulation[delivery.workflow_phase] = self._simulation_order[delivery][1]
+
+    async def do(self, delivery: PendingDelivery) -> None:
+        """Simulate the delivery and send it if the simulation succeeds."""
+        before, simulated = self._simulation_order.pop(delivery)
         try:
             if before is not None:
                 await before.wait()
-            ready = await self._prepare(one)
+            prepared = await self._prepare(delivery)
         finally:
             simulated.set()
-            if self._latest.get(one.place) is simulated:
-                del self._latest[one.place]
-        if not ready.is_judged:
-            ready = self._judged(one, ready)
-        if isinstance(ready, DeliveryRefusal):
-            self._refused(one, ready)
+            if self._last_simulation.get(delivery.workflow_phase) is simulated:
+                del self._last_simulation[delivery.workflow_phase]
+        if not prepared.is_checked_on_chain:
+            prepared = self._reject_if_stale(delivery, prepared)
+        if isinstance(prepared, DeliveryRefusal):
+            self._handle_refusal(delivery, prepared)
             return
         if self.stopping.is_set():
             return
         try:
-            receipt = await self.send(ready)
+            receipt = await self.send(prepared)
         except RevertedError as error:
-            await self._explain(one, error)
+            await self._diagnose_revert(delivery, error)
             return
-        self._took(one)
-        log.info("delivered", gas_used=receipt.gas_used, **self.named(one))
+        self._mark_delivered(delivery)
+        log.info("delivered", gas_used=receipt.gas_used, **self.log_fields(delivery))
 
-    async def _prepare(self, one: OwedResult) -> DeliverResult | DeliveryRefusal:
-        if self.is_stream is not None and await self.is_stream(*one.place):
-            return DeliveryRefusal(Refused.DECLINED, "a stream's feed gets its values, not its result")
-        return await self.deliveries.prepare(one.arguments, self.turns.me)
+    async def _prepare(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
+        if self.is_stream is not None and await self.is_stream(*delivery.workflow_phase):
+            return DeliveryRefusal(
+                RefusalOutcome.DECLINED,
+                "a stream phase delivers its values to a feed, so its final result is not delivered",
+            )
+        return await self.deliveries.prepare(delivery.arguments, self.turns.me)
 
-    async def deliver_with(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
-        """Call the consumer right behind a result that is being submitted, so that one block has both.
+    async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
+        """Send the delivery directly after the transaction that submits its result, so that both land in one block.
 
-        If that fails, the result is delivered once the chain has it, as any other.
+        If this fails, the result is delivered in the normal way after it is mined.
         """
-        await self._learn_count()
-        arguments = self.owed.expected((submitted.execution_id, submitted.phase_index), submitted.result)
+        await self._fetch_execution_count()
+        arguments = self.pending.same_block_delivery(
+            (submitted.execution_id, submitted.phase_index), submitted.result
+        )
         if arguments is None:
             return
         try:
-            for _ in range(POOL_LOOKS):
-                ready = await self.deliveries.prepare(arguments, self.turns.me, after_pool=True)
-                if isinstance(ready, DeliverResult) and ready.is_judged:
-                    await send(ready)
+            for _ in range(MEMPOOL_POLLS):
+                prepared = await self.deliveries.prepare(arguments, self.turns.me, after_pool=True)
+                if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
+                    await send(prepared)
                     return
-                await asyncio.sleep(POOL_LOOK_S)
+                await asyncio.sleep(MEMPOOL_POLL_INTERVAL_S)
         except ChainError as error:
             if isinstance(error, RevertedError) and error.was_mined and arguments.workflow_id is not None:
-                self.owed.only_mined.add((arguments.workflow_id, arguments.phase_index))
+                self.pending.same_block_disabled.add((arguments.workflow_id, arguments.phase_index))
 
-    def _judged(
-        self, one: OwedResult, ready: DeliverResult | DeliveryRefusal
+    def _reject_if_stale(
+        self, delivery: PendingDelivery, prepared: DeliverResult | DeliveryRefusal
     ) -> DeliverResult | DeliveryRefusal:
-        """An older result is kept from a consumer that could not refuse it."""
-        if one.place not in self._unprotected:
-            self._unprotected.add(one.place)
-            consumer = self.owed.consumer_of(*one.place)
+        """Reject a stale result on behalf of a consumer that cannot detect it, and warn once about that consumer."""
+        if delivery.workflow_phase not in self._unprotected:
+            self._unprotected.add(delivery.workflow_phase)
+            consumer = self.pending.consumer_of(*delivery.workflow_phase)
             named = {"consumer": "" if consumer is None else str(consumer.account)}
-            log.warning("a consumer obeys strangers", detail=REMEDY, **named, **self.named(one))
-        latest = self.owed.later_than(one)
+            log.warning(
+                "a consumer obeys strangers",
+                detail=UNPROTECTED_CONSUMER_WARNING,
+                **named,
+                **self.log_fields(delivery),
+            )
+        latest = self.pending.superseding_execution(delivery)
         if latest is None:
-            return ready
-        return DeliveryRefusal(Refused.DECLINED, f"the result of a later execution is in effect: {latest}")
+            return prepared
+        return DeliveryRefusal(
+            RefusalOutcome.DECLINED, f"the consumer already has the result of a later execution: {latest}"
+        )
 
-    async def _explain(self, one: OwedResult, error: RevertedError) -> None:
-        """Why was it refused after its simulation had succeeded? Most often another aggregator was faster."""
+    async def _diagnose_revert(self, delivery: PendingDelivery, error: RevertedError) -> None:
+        """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
-            raise ChainError(error.reason, "Another account's transaction is under way.") from error
-        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare(one.arguments, self.turns.me)
+            raise ChainError(error.reason, "Another account's transaction is already pending.") from error
+        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare(
+            delivery.arguments, self.turns.me
+        )
         if not isinstance(found, DeliveryRefusal):
-            found = DeliveryRefusal(Refused.TRY_AGAIN, "it succeeds when simulated, and fails when sent")
-        self._refused(one, found, is_paid=True)
+            found = DeliveryRefusal(
+                RefusalOutcome.TRY_AGAIN, "the delivery succeeds in simulation but reverts when sent"
+            )
+        self._handle_refusal(delivery, found, is_paid=True)
 
-    def _took(self, one: OwedResult) -> None:
-        """The consumer has acted on it, whoever sent it."""
-        self.owed.acted(one)
-        one.progress.done(self.now)
+    def _mark_delivered(self, delivery: PendingDelivery) -> None:
+        """Record that the consumer has processed the result, whichever node delivered it."""
+        self.pending.mark_processed(delivery)
+        delivery.progress.mark_done(self.now)
 
-    def _refused(self, one: OwedResult, refusal: DeliveryRefusal, is_paid: bool = False) -> None:
-        if refusal.leads_to is Refused.DELIVERED:
-            self._took(one)
+    def _handle_refusal(
+        self, delivery: PendingDelivery, refusal: DeliveryRefusal, is_paid: bool = False
+    ) -> None:
+        if refusal.outcome is RefusalOutcome.DELIVERED:
+            self._mark_delivered(delivery)
             return
-        if refusal.leads_to is Refused.MISCOUNTED:
-            self.read_again()
+        if refusal.outcome is RefusalOutcome.MISCOUNTED:
+            self.request_rescan()
             raise ChainError(Reason.UNKNOWN_EXECUTION, refusal.error)
-        progress, is_strangers = one.progress, self.is_strangers(one)
+        progress, is_unsponsored = delivery.progress, self.is_unsponsored(delivery)
         before = progress.state, progress.error
-        if refusal.leads_to is Refused.TRY_AGAIN:
-            if is_strangers:
-                progress.waits = replace(self.waits, most_paid=MOST_PAID_FOR_STRANGERS)
-            progress.refused(self.now, refusal.error, is_paid)
+        if refusal.outcome is RefusalOutcome.TRY_AGAIN:
+            if is_unsponsored:
+                progress.policy = replace(self.waits, max_paid_attempts=MAX_UNSPONSORED_REVERTS)
+            progress.record_rejection(self.now, refusal.error, is_paid)
         else:
-            is_declined = refusal.leads_to is Refused.DECLINED
+            is_declined = refusal.outcome is RefusalOutcome.DECLINED
             progress.end(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
-        if is_strangers:
+        if is_unsponsored:
             if is_paid:
-                self.owed.owners.reverted(one.place)
+                self.pending.sponsorship.record_revert(delivery.workflow_phase)
             if progress.state is WorkState.GIVEN_UP:
-                # Anybody can cause what no consumer takes.
+                # Any third party can produce a result that no consumer accepts, so this does not count as an abandoned
+                # delivery.
                 progress.state = WorkState.DECLINED
         if (progress.state, progress.error) == before:
             return
@@ -293,28 +346,28 @@ class DeliveryWork(Work[OwedResult]):
             WorkState.GIVEN_UP: "a delivery is given up",
             WorkState.DECLINED: "the consumer does not need this result",
         }.get(progress.state, "a delivery is tried again later")
-        self.tell(one, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
+        self.log_event(delivery, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
 
-    def named(self, one: OwedResult) -> dict[str, object]:
-        """What the log calls it."""
-        return {"execution": one.arguments.execution_id.hex(), "phase": one.arguments.phase_index}
+    def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
+        """Return the log fields that identify the delivery."""
+        return {"execution": delivery.arguments.execution_id.hex(), "phase": delivery.arguments.phase_index}
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     def status(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
-        """What is known of an execution's deliveries, as plain data."""
+        """Return the status of an execution's deliveries as JSON-serializable records."""
         return [
             {
-                "phase": one.arguments.phase_index,
-                "number": one.arguments.number,
-                "state": one.state,
-                "tries": one.progress.tries,
-                "error": one.progress.error,
+                "phase": delivery.arguments.phase_index,
+                "number": delivery.arguments.number,
+                "state": delivery.state,
+                "tries": delivery.progress.tries,
+                "error": delivery.progress.error,
                 "next_try_in_s": (
                     None
-                    if one.delivered is not None or one.progress.state in OVER
-                    else round(max(0.0, one.progress.next_try - self.now))
+                    if delivery.delivered is not None or delivery.progress.state in TERMINAL_STATES
+                    else round(max(0.0, delivery.progress.next_try - self.now))
                 ),
             }
-            for one in self.owed.of_execution(execution_id)
+            for delivery in self.pending.of_execution(execution_id)
         ]

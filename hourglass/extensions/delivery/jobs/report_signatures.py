@@ -1,10 +1,10 @@
-"""Has operators sign reports to other chains, and makes a certificate of what they sign.
+"""Collects operators' signatures of cross-chain reports and aggregates them into certificates.
 
-    ask ─▶ Attestation… ─▶ stake suffices ─▶ one check ─▶ certificate
-     ▲                                           └─▶ bad signers: dropped, named
-     └── again, while it does not suffice
+The aggregator publishes a request, and repeats it with backoff until the signers' stake reaches the threshold. It then
+verifies the aggregate signature once. If that check fails, it logs and drops the invalid signatures and continues.
 
-Nothing is stored but the latest certificates: made anew from the operators' journals, they are the same.
+Only recent certificates are cached, in memory. Operators resend their journaled signatures, so a certificate can be
+rebuilt at any time.
 """
 
 import asyncio
@@ -14,62 +14,66 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from aggregator.leader_rotation import Pace
+from aggregator.leader_rotation import TimingConfig
 from hourglass.bls.curve import Backend
 from hourglass.bus.port import Bus
 from hourglass.certificate.certification import AnyCertificate, AnyTable, BadSignatures, read_signature
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.certificate.stake_tally import Tally, TallyOutcome, without_spoilers
+from hourglass.certificate.stake_tally import Tally, TallyOutcome, exclude_faulty_signers
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, PointError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, BasisPoints, Digest, MessageHash
 from messages.subjects import subject_of
 from messages.types import Attestation, Observation, Refusal, ReportRequest
 from messages.wire import encode
 
-PATIENCE_S = 60.0
-"""For one report: whoever waits for it tries again later."""
-LATE_S = 0.5
-"""For the last signatures once stake suffices: each operator that is missing costs gas to prove."""
-RAREST = 8
-"""The longest pause between asking again, in first pauses."""
-MAX_KEPT = 256
-"""Certificates that are remembered, for a consumer that refuses, or a chain that is down."""
+CERTIFY_TIMEOUT_S = 60.0
+"""Timeout for certifying one report. The caller retries later."""
+LATE_SIGNATURE_GRACE_S = 0.5
+"""Grace period for late signatures after quorum is reached. Each non-signer adds gas to on-chain verification."""
+MAX_BACKOFF_FACTOR = 8
+"""Maximum interval between repeated requests, as a multiple of the initial interval."""
+MAX_CACHED_CERTIFICATES = 256
+"""Number of certificates cached for retries, for example when a consumer reverts or a chain is down."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class CertifiedReport:
-    """What a quorum has signed."""
+    """A cross-chain report and the certificate of the quorum that signed it."""
 
     report: bytes
     certificate: AnyCertificate
 
 
 @dataclass(slots=True)
-class _Asked:
-    """One report that operators are asked for."""
+class _SignatureCollection:
+    """The state of signature collection for one report."""
 
     request: ReportRequest
     table: AnyTable
     tally: Tally
     said: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
     refusals: dict[Address, Reason] = field(default_factory=dict)
-    spoilers: set[Address] = field(default_factory=set)
-    """Operators whose signatures have turned out invalid before."""
-    news: asyncio.Event = field(default_factory=asyncio.Event)
-    over: asyncio.Event = field(default_factory=asyncio.Event)
+    invalid_signers: set[Address] = field(default_factory=set)
+    """Operators that have already sent an invalid signature for this report."""
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
+    finished: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def missing(self) -> tuple[Address, ...]:
-        """The operators that have signed nothing."""
-        return tuple(one.address for one in self.table.operators if one.address not in self.tally.answered)
+    def missing_signers(self) -> tuple[Address, ...]:
+        """Return the operators that have not sent a signature."""
+        return tuple(
+            operator.address
+            for operator in self.table.operators
+            if operator.address not in self.tally.answered
+        )
 
-    def attested(self, message: Attestation) -> Reason | None:
-        """Count a signature; why not, if so."""
+    def add_attestation(self, message: Attestation) -> Reason | None:
+        """Add the signature to the tally. Return the rejection reason, or None."""
         slot = message.slot
         if slot.round or message.operator_set != self.request.operator_set:
             return Reason.WRONG_OPERATOR_SET if not slot.round else Reason.WRONG_ROUND
@@ -77,8 +81,8 @@ class _Asked:
             return Reason.WRONG_REFERENCE_TIMESTAMP
         if len(message.result) > slot.kind.max_result_bytes:
             return Reason.RESULT_TOO_LARGE
-        about = message_hash(slot, message.operator_set, message.inputs_hash, message.result)
-        digest = self.table.digest(about)
+        signed_hash = message_hash(slot, message.operator_set, message.inputs_hash, message.result)
+        digest = self.table.digest(signed_hash)
         try:
             signature = read_signature(self.table, message.signature)
         except PointError as error:
@@ -87,129 +91,134 @@ class _Asked:
         if outcome is TallyOutcome.NOT_A_MEMBER:
             return Reason.NOT_A_MEMBER
         if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
-            self.said[digest] = about, message.result
+            self.said[digest] = signed_hash, message.result
             self.refusals.pop(message.operator, None)
-            self.news.set()
+            self.wakeup.set()
         return None
 
-    def refused(self, message: Refusal) -> None:
-        """An operator says why it does not sign."""
+    def add_refusal(self, message: Refusal) -> None:
+        """Record the reason code of an operator's refusal to sign."""
         if self.table.index_of(message.operator) is not None:
             self.refusals[message.operator] = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
 
-    def standing(self) -> str:
-        """How far it has come, for people."""
+    def describe_progress(self) -> str:
+        """Describe the share of stake that has signed, and the refusals, for use in an error message."""
         total = self.table.total_weights[0]
-        signed = max((self.tally.stake_of(one)[0] for one in self.said), default=0)
-        why = Counter(reason.code for reason in self.refusals.values())
-        told = ", ".join(f"{count} × {code}" for code, count in why.most_common())
+        signed = max((self.tally.stake_of(digest)[0] for digest in self.said), default=0)
+        refusal_counts = Counter(reason.code for reason in self.refusals.values())
+        refusal_summary = ", ".join(f"{count} × {code}" for code, count in refusal_counts.most_common())
         share = (
             f"{100 * signed / total:.0f} % of the stake signed the report to chain {self.request.chain_id}"
         )
-        return f"{share}. Refusals: {told}." if told else f"{share}."
+        return f"{share}. Refusals: {refusal_summary}." if refusal_summary else f"{share}."
 
 
 @dataclass(slots=True)
 class ReportSignatures:
-    """One aggregator's. Owned by the event loop."""
+    """Collects and caches report certificates for one aggregator. Must only be used from the event loop."""
 
     bus: Bus
     backend: Backend
-    checks: SharedChecks
-    pace: Callable[[], Pace]
-    _asked: dict[ObservationSlot, _Asked] = field(default_factory=dict)
-    _made: BoundedCache[ObservationSlot, CertifiedReport] = field(
-        default_factory=lambda: BoundedCache(MAX_KEPT)
+    checks: BatchVerifier
+    pace: Callable[[], TimingConfig]
+    _collections: dict[ObservationSlot, _SignatureCollection] = field(default_factory=dict)
+    _certificates: BoundedCache[ObservationSlot, CertifiedReport] = field(
+        default_factory=lambda: BoundedCache(MAX_CACHED_CERTIFICATES)
     )
 
-    async def certified(
+    async def certify(
         self, request: ReportRequest, table: AnyTable, threshold: BasisPoints
     ) -> CertifiedReport:
-        """What a quorum signs when asked so. Raises ChainError(QUORUM_NOT_REACHED) if it does not in time."""
+        """Request signatures and return the certified report. Raises `ChainError(QUORUM_NOT_REACHED)` on timeout."""
         slot = request.slot
-        while slot in self._asked:
-            await self._asked[slot].over.wait()
-        if slot in self._made:
-            return self._made[slot]
-        asked = self._asked[slot] = _Asked(request, table, Tally(table, threshold))
+        while slot in self._collections:
+            await self._collections[slot].finished.wait()
+        if slot in self._certificates:
+            return self._certificates[slot]
+        collection = self._collections[slot] = _SignatureCollection(request, table, Tally(table, threshold))
         try:
-            async with asyncio.timeout(PATIENCE_S):
-                made = await self._collect(asked)
+            async with asyncio.timeout(CERTIFY_TIMEOUT_S):
+                certified = await self._collect(collection)
         except TimeoutError as error:
-            raise ChainError(Reason.QUORUM_NOT_REACHED, asked.standing()) from error
+            raise ChainError(Reason.QUORUM_NOT_REACHED, collection.describe_progress()) from error
         finally:
-            del self._asked[slot]
-            asked.over.set()
-        self._made[slot] = made
-        return made
+            del self._collections[slot]
+            collection.finished.set()
+        self._certificates[slot] = certified
+        return certified
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
-        """Give an answer to whoever waits for it; why nobody does, if so."""
+        """Route an agent's response to the matching collection. Return the rejection reason, or None if accepted."""
         if isinstance(message, Observation):
             return Reason.UNKNOWN_MESSAGE
         slot = message.slot if isinstance(message, Refusal) else message.slot.observation_slot
-        asked = self._asked.get(slot)
-        if asked is None:
-            return Reason.LATE if slot in self._made else Reason.PHASE_NOT_OPEN
+        collection = self._collections.get(slot)
+        if collection is None:
+            return Reason.LATE if slot in self._certificates else Reason.PHASE_NOT_OPEN
         if isinstance(message, Refusal):
-            asked.refused(message)
+            collection.add_refusal(message)
             return None
-        return asked.attested(message)
+        return collection.add_attestation(message)
 
-    async def _collect(self, asked: _Asked) -> CertifiedReport:
-        """Ask until stake suffices."""
-        clock, pauses, ask_at = asyncio.get_running_loop().time, 1, 0.0
+    async def _collect(self, collection: _SignatureCollection) -> CertifiedReport:
+        """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
+        clock, backoff_factor, next_request_at = asyncio.get_running_loop().time, 1, 0.0
         while True:
-            if clock() >= ask_at:
-                await self._ask(asked)
-                ask_at = clock() + pauses * self.pace().solicit_s
-                pauses = min(2 * pauses, RAREST)
-            if asked.tally.quorum() is not None and (made := await self._certify(asked)) is not None:
-                return made
-            await _until(asked.news, ask_at - clock())
+            if clock() >= next_request_at:
+                await self._publish_request(collection)
+                next_request_at = clock() + backoff_factor * self.pace().solicit_s
+                backoff_factor = min(2 * backoff_factor, MAX_BACKOFF_FACTOR)
+            if (
+                collection.tally.quorum() is not None
+                and (certified := await self._certify(collection)) is not None
+            ):
+                return certified
+            await _wait_for_wakeup(collection.wakeup, next_request_at - clock())
 
-    async def _ask(self, asked: _Asked) -> None:
-        missing = asked.missing()
-        request = replace(asked.request, wanted=missing if asked.tally.answered else ())
+    async def _publish_request(self, collection: _SignatureCollection) -> None:
+        missing = collection.missing_signers()
+        request = replace(collection.request, wanted=missing if collection.tally.answered else ())
         try:
             await self.bus.publish(str(subject_of(request)), encode(request))
         except BusError as error:
             log.info("operators were not asked for a report", reason=error.reason.code, detail=error.detail)
 
-    async def _certify(self, asked: _Asked) -> CertifiedReport | None:
-        """One check if all is well. Bad signers are dropped, and named."""
-        until = asyncio.get_running_loop().time() + LATE_S
+    async def _certify(self, collection: _SignatureCollection) -> CertifiedReport | None:
+        """Aggregate and verify the signatures. If some are invalid, log and drop them and return None."""
+        until = asyncio.get_running_loop().time() + LATE_SIGNATURE_GRACE_S
         while (
-            set(asked.missing()) - asked.spoilers
+            set(collection.missing_signers()) - collection.invalid_signers
             and (left_s := until - asyncio.get_running_loop().time()) > 0
         ):
-            await _until(asked.news, left_s)
-        digest = asked.tally.quorum()
+            await _wait_for_wakeup(collection.wakeup, left_s)
+        digest = collection.tally.quorum()
         if digest is None:
             return None
-        about, report = asked.said[digest]
-        signed = asked.tally.signatures_of(digest)
-        signatures = without_spoilers(signed, asked.spoilers, asked.table, asked.tally.threshold)
-        made = await self.checks.certify(asked.table, about, signatures, self.backend)
-        if not isinstance(made, BadSignatures):
-            return CertifiedReport(report, made)
-        asked.spoilers.update(made.operators)
-        for who in made.operators:
-            asked.tally.drop(who, digest)
-            asked.refusals[who] = Reason.INVALID_SIGNATURE
-            log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(who), reason="invalid_signature")
-        if not made.operators:
-            # Keys that cancel out: only another signer can change that.
-            await _until(asked.news, self.pace().solicit_s)
+        signed_hash, report = collection.said[digest]
+        signed = collection.tally.signatures_of(digest)
+        signatures = exclude_faulty_signers(
+            signed, collection.invalid_signers, collection.table, collection.tally.threshold
+        )
+        certified = await self.checks.certify(collection.table, signed_hash, signatures, self.backend)
+        if not isinstance(certified, BadSignatures):
+            return CertifiedReport(report, certified)
+        collection.invalid_signers.update(certified.operators)
+        for operator in certified.operators:
+            collection.tally.drop(operator, digest)
+            collection.refusals[operator] = Reason.INVALID_SIGNATURE
+            log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(operator), reason="invalid_signature")
+        if not certified.operators:
+            # The signers' public keys sum to zero. Only an additional signer can change that, so wait for one.
+            await _wait_for_wakeup(collection.wakeup, self.pace().solicit_s)
         return None
 
 
-async def _until(news: asyncio.Event, longest_s: float) -> None:
-    """Until something was heard, but no longer than that."""
+async def _wait_for_wakeup(wakeup: asyncio.Event, timeout_s: float) -> None:
+    """Wait until the event is set or the timeout expires, then clear the event."""
     try:
-        async with asyncio.timeout(max(0.0, longest_s)):
-            await news.wait()
+        async with asyncio.timeout(max(0.0, timeout_s)):
+            await wakeup.wait()
     except TimeoutError:
         return
     finally:
-        news.clear()
+        wakeup.clear()

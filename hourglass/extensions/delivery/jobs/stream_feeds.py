@@ -1,9 +1,10 @@
-"""Streams' values for the feeds that their `deliver_to` names: one kind of work for each chain.
+"""The aggregator job that pushes stream values to the feeds in a phase's `deliver_to`. Each chain has its own job.
 
-    a value ─▶ has it moved, or is the feed's old? ─▶ in this node's turn: read the feed again ─▶ `StreamFeed.update`
+An update is due when the value has deviated enough or the feed's value is too old. The current leader then reads the
+feed again and calls `StreamFeed.update`.
 
-Nobody pays the gas back, and one start of a stream may cause an update in every block for days. So a node updates only
-the feeds of creators whom its settings name.
+Feed updates are not reimbursed, and a single stream can cause an update in every block for days. A node therefore
+updates feeds only for the workflow creators in its `feeds_of` allowlist.
 """
 
 from collections import Counter
@@ -13,26 +14,26 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import FEED, Progress, WorkState
+from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
-from aggregator.streams import MAX_STREAMS, Streamed, StreamKey
+from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
-from hourglass.extensions.delivery.contracts.reports_port import LoggedNaming
-from hourglass.extensions.delivery.contracts.stream_feed import read_feed, updating
+from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
+from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import Answer, answer_in
+from hourglass.workflow.feed_updates import TimedPrice, decode_price
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 
-READ_EVERY_S = 60.0
-"""A feed is read again after this time: others may have brought values, or a reorg taken one back."""
-FRESH_S = 60.0
-"""A value is brought within this time after it was certified, or not at all: feeds refuse old ones."""
+FEED_REFRESH_INTERVAL_S = 60.0
+"""Interval at which a feed is read again, because another account or a reorg may have changed its value."""
+MAX_VALUE_AGE_S = 60.0
+"""Maximum time between certifying a value and sending it. Older values are skipped, because feeds reject them."""
 STATES = ("up to date", "due", "failing", "declined")
 
 log = structlog.get_logger(__name__)
@@ -40,125 +41,143 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True, eq=False)
 class TrackedFeed:
-    """One stream, and its feed on this chain. Times are loop time."""
+    """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
 
     key: StreamKey
-    value: Streamed
-    """The latest."""
+    value: ProvenStreamValue
+    """The stream's latest certified value."""
     certified_at: float
-    progress: Progress
+    progress: RetryState
     is_due: bool = False
-    """It stays so until the feed has been read: a price that wavers must not keep the next aggregator from its turn."""
-    named: Consumer | None = None
-    known: Answer | None = None
-    """The feed's own price; None unless it is this stream's feed."""
+    """Stays True until the feed is read, so that a fluctuating price cannot keep postponing failover."""
+    consumer: Consumer | None = None
+    known: TimedPrice | None = None
+    """The value last read from the feed, or None if this node does not update the feed for this stream."""
     read_at: float = float("-inf")
 
     @property
-    def needs_value(self) -> bool:
-        """Is the latest value worth its gas, by what is known of the feed?"""
+    def needs_update(self) -> bool:
+        """True if the feed's update rule calls for the latest value, given the feed's last known value."""
         rule, known = self.value.rule, self.known
         return (
-            rule is not None and known is not None and rule.is_due(answer_in(self.value.proof.signed), known)
+            rule is not None
+            and known is not None
+            and rule.is_due(decode_price(self.value.proof.signed), known)
         )
 
     @property
     def state(self) -> str:
-        """One of `STATES`."""
+        """The feed's state for status reports and metrics: one of `STATES`."""
         if self.progress.state is WorkState.DECLINED:
             return "declined"
         if self.progress.error:
             return "failing"
-        return "due" if self.needs_value else "up to date"
+        return "due" if self.needs_update else "up to date"
 
 
 @dataclass(eq=False, kw_only=True)
 class StreamFeedWork(Work[TrackedFeed]):
-    """All feeds on one chain. Owned by the event loop."""
+    """Updates all stream feeds on one chain. Must only be used from the event loop."""
 
-    at_once = 32
+    max_concurrency = 32
 
     chain: Chain
     consumer_of: Callable[[WorkflowId, PhaseIndex], Awaitable[Consumer | None]]
-    """The contract that is named for a phase on this chain."""
+    """Returns the consumer contract of a phase on this chain."""
     sender: Address
     send: SendCall
     creators: frozenset[Address]
-    """The accounts for whose feeds this node pays."""
+    """The allowlist of workflow creators whose feed updates this node pays for."""
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
 
-    def certified(self, key: StreamKey, value: Streamed) -> None:
-        """A stream has a new value."""
+    def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
+        """Record a stream's new certified value, and wake the job if an update may be due."""
         if value.rule is None:
             return
         now = self.now
-        # The longest without a value comes first.
-        one = self.feeds[key] = self.feeds.pop(key, TrackedFeed(key, value, now, Progress(now, FEED)))
-        one.value, one.certified_at = value, now
-        if not one.is_due and (one.needs_value or now >= one.read_at + READ_EVERY_S):
-            one.is_due, one.progress.since = True, now
-        if one.is_due:
-            self.news.set()
+        # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
+        tracked = self.feeds[key] = self.feeds.pop(
+            key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
+        )
+        tracked.value, tracked.certified_at = value, now
+        if not tracked.is_due and (tracked.needs_update or now >= tracked.read_at + FEED_REFRESH_INTERVAL_S):
+            tracked.is_due, tracked.progress.since = True, now
+        if tracked.is_due:
+            self.wakeup.set()
 
     def add(self, logged: Any) -> None:
-        """Another feed may have been named."""
-        if isinstance(logged, LoggedDeliveryEvent | LoggedNaming) and isinstance(logged.event, ConsumerSet):
-            for key, one in self.feeds.items():
+        """On a `ConsumerSet` event, mark the phase's feeds to be read again, because the feed contract may have
+        changed.
+        """
+        if isinstance(logged, LoggedDeliveryEvent | LoggedRemoteConsumerSet) and isinstance(
+            logged.event, ConsumerSet
+        ):
+            for key, tracked in self.feeds.items():
                 if key[:2] == (logged.event.workflow_id, logged.event.phase_index):
-                    one.read_at = float("-inf")
-                    one.progress.begin_again(self.now)
+                    tracked.read_at = float("-inf")
+                    tracked.progress.reset(self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Only values make an update due."""
+        """Ignore new blocks. Only a new stream value can make an update due."""
 
     def due(self) -> Iterable[TrackedFeed]:
-        """The feeds that may need their stream's latest value."""
-        fresh = self.now - FRESH_S
+        """Return the feeds that may need their stream's latest value."""
+        fresh = self.now - MAX_VALUE_AGE_S
         return (
-            one
-            for one in self.feeds.values()
-            if one.progress.is_under_way or (one.is_due and one.certified_at > fresh)
+            tracked
+            for tracked in self.feeds.values()
+            if tracked.progress.is_in_flight or (tracked.is_due and tracked.certified_at > fresh)
         )
 
-    def ready_at(self, one: TrackedFeed) -> float:
-        """In the workflow's order of aggregators, as for its other deliveries."""
-        return self.turns.begins_at(one.progress, ExecutionId(one.key[0]), one.key[1])
+    def ready_at(self, tracked: TrackedFeed) -> float:
+        """Return the time at which this node may update the feed, following the workflow's leader rotation."""
+        return self.turns.turn_starts_at(tracked.progress, ExecutionId(tracked.key[0]), tracked.key[1])
 
-    async def do(self, one: TrackedFeed) -> None:
-        """Read the feed, and bring it the latest value if it still needs one."""
-        before = one.known
-        declined = await self._read(one)
-        # If another aggregator has updated it meanwhile, that one is at work, and has the first turn again.
-        is_ours = one.known == before or not self.turns.before(ExecutionId(one.key[0]), one.key[1])
-        if one.named is not None and one.needs_value and is_ours and not self.stopping.is_set():
-            await self._update(one, one.named)
-        one.is_due = False
-        if declined and declined != one.progress.error:
-            log.warning("a feed is not updated", detail=declined, **self.named(one))
-        one.progress.begin_again(self.now)
+    async def do(self, tracked: TrackedFeed) -> None:
+        """Read the feed, and send the latest value if the feed still needs an update."""
+        before = tracked.known
+        declined = await self._refresh_feed(tracked)
+        # If the feed has changed, another aggregator is active. Leave the update to it unless this node is the leader.
+        should_update = tracked.known == before or not self.turns.predecessors(
+            ExecutionId(tracked.key[0]), tracked.key[1]
+        )
+        if (
+            tracked.consumer is not None
+            and tracked.needs_update
+            and should_update
+            and not self.stopping.is_set()
+        ):
+            await self._update(tracked, tracked.consumer)
+        tracked.is_due = False
+        if declined and declined != tracked.progress.error:
+            log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
+        tracked.progress.reset(self.now)
         if declined:
-            one.progress.end(WorkState.DECLINED, declined)
+            tracked.progress.end(WorkState.DECLINED, declined)
 
-    async def _read(self, one: TrackedFeed) -> str:
-        """Learn how the feed stands. Returns why it gets no values from here; empty if it does, or there is none."""
-        workflow_id, phase_index, payload_hash = one.key
-        one.named, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
-        if one.named is not None and one.value.creator not in self.creators:
-            declined = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {one.value.creator}."
-        elif one.named is not None:
-            found = await read_feed(self.chain, one.named.account)
+    async def _refresh_feed(self, tracked: TrackedFeed) -> str:
+        """Refresh the feed's on-chain state. Return the reason why this node will not update the feed, or an empty
+        string.
+        """
+        workflow_id, phase_index, payload_hash = tracked.key
+        tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
+        if tracked.consumer is not None and tracked.value.creator not in self.creators:
+            declined = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}."
+        elif tracked.consumer is not None:
+            found = await read_feed(self.chain, tracked.consumer.account)
             if found.payload_hash == payload_hash:
                 known = found.latest
             else:
-                declined = "It takes the values of executions with another payload."
-        one.known, one.read_at = known, self.now
+                declined = "The feed accepts only values from executions with a different payload."
+        tracked.known, tracked.read_at = known, self.now
         return declined
 
-    async def _update(self, one: TrackedFeed, feed: Consumer) -> None:
-        proof, certificate_gas = one.value.proof, one.value.certificate_gas
-        call = updating(feed.account, proof)
+    async def _update(self, tracked: TrackedFeed, feed: Consumer) -> None:
+        proof, certificate_gas = tracked.value.proof, tracked.value.certificate_gas
+        call = build_update_call(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)
-        # The feed verifies the certificate itself, but its creator cannot know how many operators will be absent.
+        # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
+        # non-signers.
         if gas > feed.gas_limit + certificate_gas:
             detail = (
                 f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "
@@ -166,15 +185,15 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
         receipt = await self.send(call)
-        one.known = answer_in(proof.signed)
-        log.info("updated a feed", gas_used=receipt.gas_used, **self.named(one))
+        tracked.known = decode_price(proof.signed)
+        log.info("updated a feed", gas_used=receipt.gas_used, **self.log_fields(tracked))
 
-    def named(self, one: TrackedFeed) -> dict[str, object]:
-        """What the log calls it."""
-        feed = None if one.named is None else str(one.named.account)
+    def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
+        """Return the log fields that identify the feed."""
+        feed = None if tracked.consumer is None else str(tracked.consumer.account)
         return {
-            "execution": one.value.execution_id.hex(),
-            "phase": one.key[1],
+            "execution": tracked.value.execution_id.hex(),
+            "phase": tracked.key[1],
             "chain": self.chain.chain_id,
             "feed": feed,
         }
@@ -182,24 +201,24 @@ class StreamFeedWork(Work[TrackedFeed]):
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     def status(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
-        """The feeds of the streams whose latest value is this execution's, as plain data."""
+        """Return JSON-serializable status records of the feeds whose latest value came from this execution."""
         return [
             {
-                "phase": one.key[1],
+                "phase": tracked.key[1],
                 "chain_id": self.chain.chain_id,
-                "feed": str(one.named.account),
-                "state": one.state,
-                "error": one.progress.error,
+                "feed": str(tracked.consumer.account),
+                "state": tracked.state,
+                "error": tracked.progress.error,
             }
-            for one in self.feeds.values()
-            if one.named is not None and one.value.execution_id == execution_id
+            for tracked in self.feeds.values()
+            if tracked.consumer is not None and tracked.value.execution_id == execution_id
         ]
 
-    def states(self) -> Counter[str]:
-        """How many feeds of running streams are in each state."""
+    def count_by_state(self) -> Counter[str]:
+        """Count the feeds of running streams by state."""
         running = (
-            one
-            for one in self.feeds.values()
-            if self.now <= one.certified_at + one.value.interval_s + FRESH_S
+            tracked
+            for tracked in self.feeds.values()
+            if self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
         )
-        return Counter(one.state for one in running if one.named is not None)
+        return Counter(tracked.state for tracked in running if tracked.consumer is not None)

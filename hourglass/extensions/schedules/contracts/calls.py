@@ -1,4 +1,4 @@
-"""Calls of `Schedules` and of schedules, ready to be sent."""
+"""Encodes calls to the `Schedules` factory and to individual schedule contracts."""
 
 from typing import Any
 
@@ -7,14 +7,14 @@ from hourglass.chain.codec import load_contract
 from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Cron, Overlap, Schedule
-from hourglass.workflow.start_rules import LargeEvent
+from hourglass.workflow.start_rules import MinimumAmountEvent
 from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 NO_CRON = (0, 0, 0, 0, 0, False)
 
 
-def creation(
+def build_create_call(
     schedules: Address,
     creator: Address,
     workflow: str,
@@ -23,7 +23,7 @@ def creation(
     now: int,
     deposit_wei: int,
 ) -> CallContract:
-    """Create a schedule with fixed times. `now`: an interval counts from here, unless the schedule sets `first_at`."""
+    """Build the call that creates a time-based schedule. An interval starts at `now` unless `first_at` is set."""
     terms = (
         str(creator),
         workflow,
@@ -39,17 +39,17 @@ def creation(
     return CallContract(schedules, data, deposit_wei)
 
 
-def schedule_of(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedule]:
-    """The workflow's creator and name, and the times of a schedule, from the contract's `Terms`."""
+def decode_terms(terms: tuple[Any, ...], runs: int) -> tuple[Address, str, Schedule]:
+    """Decode the contract's `Terms` struct into the workflow's creator, the workflow's name and a `Schedule`."""
     creator, name, payload, first_at, ends_at, interval_s, catch_up_s, overlap, masks = terms
     cron = None if interval_s else Cron(*masks)
     when = f"{interval_s}s" if cron is None else str(cron)
     overlaps = Overlap(overlap)
-    found = Schedule(when, interval_s, cron, payload, overlaps, catch_up_s, first_at, ends_at, runs)
-    return creator, name, found
+    schedule = Schedule(when, interval_s, cron, payload, overlaps, catch_up_s, first_at, ends_at, runs)
+    return creator, name, schedule
 
 
-def creation_for_events(
+def build_create_for_events_call(
     schedules: Address,
     creator: Address,
     workflow: str,
@@ -57,9 +57,9 @@ def creation_for_events(
     limits: Limits,
     deposit_wei: int,
 ) -> CallContract:
-    """Create a schedule that executes a workflow for each such event."""
+    """Build the call that creates an event schedule, which starts the workflow for each matching event."""
     terms, factory = (str(creator), workflow, str(event.emitter), event.topics), load_contract("Schedules")
-    at_least = event.at_least if isinstance(event, LargeEvent) else 0
+    at_least = event.at_least if isinstance(event, MinimumAmountEvent) else 0
     if at_least:
         data = factory.call("createForEventsFrom", terms, at_least, limits.as_tuple())
     else:
@@ -67,20 +67,20 @@ def creation_for_events(
     return CallContract(schedules, data, deposit_wei)
 
 
-def start(occurrence: Occurrence) -> bytes:
-    """Calldata for the occurrence's schedule."""
+def encode_start(occurrence: Occurrence) -> bytes:
+    """Encode the `start` call for an occurrence of a time-based or event schedule."""
     event = occurrence.event
     if event is None:
         return load_contract("TimedSchedule").call("start")
-    told = event.transaction_hash, event.index, event.topics, event.data
-    return load_contract("EventSchedule").call("start", told)
+    event_fields = event.transaction_hash, event.index, event.topics, event.data
+    return load_contract("EventSchedule").call("start", event_fields)
 
 
-def restart(execution_id: ExecutionId) -> bytes:
-    """Calldata for a schedule for events: start another execution after one that ended without a result."""
+def encode_restart(execution_id: ExecutionId) -> bytes:
+    """Encode the `EventSchedule.restart` call, which starts a new execution after one that ended without a result."""
     return load_contract("EventSchedule").call("restart", execution_id)
 
 
-def replacement(execution_id: ExecutionId) -> bytes:
-    """Calldata for a schedule for events: cancel this running execution and start another for its event."""
+def encode_replace(execution_id: ExecutionId) -> bytes:
+    """Encode the `EventSchedule.replace` call, which cancels a running execution and starts a new one for its event."""
     return load_contract("EventSchedule").call("replace", execution_id)

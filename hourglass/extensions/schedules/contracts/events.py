@@ -1,4 +1,4 @@
-"""Finds the events that schedules wait for, and the executions that were started for them, on any chain."""
+"""Finds the events that trigger event schedules, and the executions that were started for those events."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
@@ -7,218 +7,237 @@ from functools import partial
 
 from hourglass.chain.block_time import Span, first_block_since, span_start
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import MAX_RANGE, in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, wide_ranges
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.results import with_origin
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import start
+from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
-    Begun,
+    EventScan,
     EventSchedule,
-    Happened,
     NotStarted,
     Occurrence,
     Run,
+    StartedExecution,
     StartOccurrence,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.starting_event import LOGGED_TOPICS, MAX_EVENT_AGE_S, StartingEvent, is_result
+from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, MAX_EVENT_AGE_S, StartingEvent, is_result
 
 MAX_RESULTS = 10_000
-"""Results whose workflow and phase are remembered."""
-MANY = 200
-"""Events of one schedule after which a read ends."""
-FIRST_BLOCKS = 64
-"""Read at once before it is known how many events they have."""
+"""Size of the cache that maps result events to their workflow and phase."""
+MAX_EVENTS_PER_SCAN = 200
+"""A scan for one schedule stops once it has found this many events."""
+INITIAL_BLOCK_RANGE = 64
+"""Initial number of blocks per log request. The range then adapts to the number of events found."""
 MINING_MARGIN_S = 1_800
-"""Time that a start may spend in the mempool."""
+"""Time allowed for a start transaction to wait in the mempool."""
 ALREADY_STARTED = "AlreadyStarted("
 
 
 @dataclass(slots=True)
-class LoggedSchedules(ABC):
-    """The parts of a `port.Schedules` that read the chain's logs and simulate.
+class LogBasedSchedules(ABC):
+    """Base implementation of the `port.Schedules` methods that read logs and simulate starts.
 
-    It reads the latest blocks again each time, since a reorg may have replaced them.
+    Each scan reads the latest blocks again, because a reorg may have replaced them.
     """
 
     chain: Chain
-    _known: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(default_factory=dict, init=False)
-    """All events of the transactions that each schedule's latest read found."""
+    _transaction_logs: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(
+        default_factory=dict, init=False
+    )
+    """For each schedule, the complete logs of the transactions that its last scan found."""
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
-    """The number of blocks that are read at once for each schedule."""
+    """For each schedule, the current number of blocks per log request."""
     _restarts: EventRestarts = field(default_factory=EventRestarts, init=False)
     _results: BoundedCache[tuple[bytes, ...], tuple[bytes, ...]] = field(
         default_factory=lambda: BoundedCache(MAX_RESULTS), init=False
     )
-    """Workflow and phase of the latest results, by their logs' emitters and topics."""
+    """Maps a result log's emitter and topics to the topics extended with its workflow and phase."""
 
     @abstractmethod
-    async def simulated(
-        self, sender: Address, schedule: Address, data: bytes
-    ) -> StartOccurrence | NotStarted:
-        """The call to send, or why it would fail."""
+    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
+        """Simulate a call to a schedule, and return the call to send or the reason why it would fail."""
 
     @abstractmethod
     async def at_least(self, schedule: Address) -> int | None:
-        """See `EventSchedule.at_least`."""
+        """Return an event schedule's minimum event value, or None for a first-release schedule."""
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the state machine lists."""
+        """Return the aggregators on the state machine's allowlist."""
         return await self.chain.aggregators()
 
-    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
-        """See `Schedules.prepare_payment`."""
+    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
+        """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         execution = await self.chain.execution(begun.execution_id)
         if execution is None:
             return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
         for index in sorted(execution.resolved):
             data = load_contract("EventSchedule").call("pay", begun.execution_id, index)
-            found = await self.simulated(sender, begun.schedule, data)
+            found = await self.simulate(sender, begun.schedule, data)
             if not isinstance(found, NotStarted) or found.reason is Reason.SCHEDULE_UNPAID:
                 return found
         return NotStarted(Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING)
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
-        """See `Schedules.prepare`."""
+        """Simulate the start or restart of an occurrence. Return the call to send or the reason why it would fail."""
         found = await self._start_or_restart(occurrence, sender)
         if occurrence.event is None or (isinstance(found, NotStarted) and found.is_over):
             return found
-        return await self._too_old(occurrence) or found
+        return await self._check_event_age(occurrence) or found
 
     async def _start_or_restart(
         self, occurrence: Occurrence, sender: Address
     ) -> StartOccurrence | NotStarted:
-        simulated = partial(self.simulated, sender, occurrence.schedule)
-        found = await simulated(start(occurrence))
+        simulated = partial(self.simulate, sender, occurrence.schedule)
+        found = await simulated(encode_start(occurrence))
         if occurrence.event is None or (isinstance(found, NotStarted) and not found.is_over):
             return found
         if await self.at_least(occurrence.schedule) is None:
             return found if isinstance(found, NotStarted) else replace(found, is_paid=False)
         if isinstance(found, NotStarted) and found.detail.startswith(ALREADY_STARTED):
-            return await self._restarts.prepared(self.chain, occurrence, simulated)
+            return await self._restarts.prepare_restart(self.chain, occurrence, simulated)
         return found
 
-    async def _too_old(self, occurrence: Occurrence) -> NotStarted | None:
+    async def _check_event_age(self, occurrence: Occurrence) -> NotStarted | None:
         """Return a rejection if operators would find the event too old by the time that a start is mined."""
         head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
         if block is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {occurrence.at} yet.")
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {occurrence.at} yet."
+            )
         age_s = head.timestamp - block.timestamp
         if age_s <= MAX_EVENT_AGE_S - MINING_MARGIN_S:
             return None
         detail = f"The event in block {block.number} is {age_s} s old; the limit is {MAX_EVENT_AGE_S} s."
         return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
-    async def happened(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> Happened:
-        """See `Schedules.happened`."""
+    async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
+        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None."""
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_from(newest, waiting) if since is None else since
-        for one in waiting:
-            logs, last = await self._awaited(one, BlockNumber(max(earliest, one.since)), head)
+        for schedule in waiting:
+            logs, last = await self._scan_trigger_events(
+                schedule, BlockNumber(max(earliest, schedule.since)), head
+            )
             through = min(through, last)
             by_transaction: dict[TxHash, list[ChainLog]] = {}
             for log in logs:
                 by_transaction.setdefault(log.tx_hash, []).append(log)
-            known = self._known.get(one.address, {})
-            self._known[one.address] = kept = {}
+            known = self._transaction_logs.get(schedule.address, {})
+            self._transaction_logs[schedule.address] = kept = {}
             for tx_hash, wanted in by_transaction.items():
-                kept[tx_hash] = all_logs = await self._all_of(tx_hash, wanted, known)
+                kept[tx_hash] = all_logs = await self._logs_of_transaction(tx_hash, wanted, known)
                 for index, log in enumerate(all_logs):
                     if log in wanted:
                         event = StartingEvent(log.emitter, tx_hash, index, logs[log], log.data)
-                        found.append(Occurrence(one.address, log.block, event))
-        return Happened(through, tuple(found), earliest)
+                        found.append(Occurrence(schedule.address, log.block, event))
+        return EventScan(through, tuple(found), earliest)
 
     async def _catch_up_from(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
         oldest = min((schedule.since for schedule in waiting), default=head.number)
         return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
 
-    async def begun(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[Begun, ...]:
-        """See `Schedules.begun`."""
+    async def started_executions(
+        self, waiting: Iterable[EventSchedule], starter: Address
+    ) -> tuple[StartedExecution, ...]:
+        """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
         contract, head = load_contract("EventSchedule"), await self.chain.head()
         first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
-        for one in waiting:
+        for schedule in waiting:
             started, paid = [], set()
-            for log in await self.logs(one.address, (None,), first, head.number):
+            for log in await self.logs(schedule.address, (None,), first, head.number):
                 match contract.event(list(log.topics), log.data):
-                    case "Started", {"executionId": execution_id, "starter": who} if who == starter:
+                    case "Started", {"executionId": execution_id, "starter": sender} if sender == starter:
                         started.append(ExecutionId(execution_id))
                     case "Paid", {"executionId": execution_id}:
                         paid.add(execution_id)
-            found += [Begun(one.address, which, which in paid) for which in started]
+            found += [
+                StartedExecution(schedule.address, started_id, started_id in paid) for started_id in started
+            ]
         return tuple(found)
 
     async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
-        """See `Schedules.runs`."""
-        return runs_in(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
+        """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
+        return decode_runs(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
 
-    async def _awaited(
-        self, one: EventSchedule, first: BlockNumber, head: BlockNumber
+    async def _scan_trigger_events(
+        self, schedule: EventSchedule, first: BlockNumber, head: BlockNumber
     ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
-        """The events that a schedule waits for, with the topics to start them with; and the last block that was read.
+        """Scan for a schedule's events. Return each log with the topics to pass to `start`, and the last block scanned.
 
-        Anybody may wait for the busiest contract: blocks are read until they have MANY events.
+        Anyone can create a schedule for a very busy contract, so the scan stops after `MAX_EVENTS_PER_SCAN` events.
         """
-        tells = is_result(one.topics)
+        is_result_trigger = is_result(schedule.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
-        while first <= head and len(found) < MANY:
-            last = BlockNumber(min(head, first + self._blocks.get(one.address, FIRST_BLOCKS) - 1))
-            logs = await self.logs(one.emitter, one.topics[:1] if tells else one.topics, first, last)
-            blocks = (last - first + 1) * 2 if len(logs) < MANY // 4 else (last - first + 1) // 2
-            self._blocks[one.address] = min(max(1, blocks), MAX_RANGE)
+        while first <= head and len(found) < MAX_EVENTS_PER_SCAN:
+            last = BlockNumber(min(head, first + self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE) - 1))
+            logs = await self.logs(
+                schedule.emitter, schedule.topics[:1] if is_result_trigger else schedule.topics, first, last
+            )
+            blocks = (
+                (last - first + 1) * 2 if len(logs) < MAX_EVENTS_PER_SCAN // 4 else (last - first + 1) // 2
+            )
+            self._blocks[schedule.address] = min(max(1, blocks), MAX_RANGE)
             first = BlockNumber(last + 1)
             for log in logs:
-                if not _reaches(one.at_least, log):
+                if not _meets_minimum(schedule.at_least, log):
                     continue
-                topics = await self._topics_of(log) if tells else log.topics
-                if not tells or topics[LOGGED_TOPICS:] == one.topics[LOGGED_TOPICS:]:
+                topics = await self._topics_of(log) if is_result_trigger else log.topics
+                if (
+                    not is_result_trigger
+                    or topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:]
+                ):
                     found[log] = topics
         return found, BlockNumber(first - 1)
 
     async def _topics_of(self, result: ChainLog) -> tuple[bytes, ...]:
-        """The topics, with the result's workflow and phase."""
-        which = result.emitter, *result.topics
-        known = self._results.get(which) or (await with_origin(self.chain, result)).topics
+        """Return a result log's topics, extended with the result's workflow and phase."""
+        cache_key = result.emitter, *result.topics
+        known = self._results.get(cache_key) or (await with_origin(self.chain, result)).topics
         if is_result(known):
-            self._results[which] = known
+            self._results[cache_key] = known
         return known
 
-    async def _all_of(
+    async def _logs_of_transaction(
         self, tx_hash: TxHash, wanted: list[ChainLog], known: Mapping[TxHash, tuple[ChainLog, ...]]
     ) -> tuple[ChainLog, ...]:
-        """All events of a transaction that contains these. Separate reads would cost a request per event at every
-        new block."""
+        """Return all logs of a transaction, from the cache if the cached logs include `wanted`.
+
+        Without the cache, each event would cost one request at every new block.
+        """
         found = known.get(tx_hash, ())
         return found if all(log in found for log in wanted) else await self.chain.logs_of(tx_hash)
 
     async def logs(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
     ) -> list[ChainLog]:
-        """Events of any number of blocks, in order."""
+        """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
-        return [log async for _, page in in_ranges(read, first, last, size=wide_ranges()) for log in page]
+        return [
+            log async for _, page in read_in_ranges(read, first, last, size=wide_ranges()) for log in page
+        ]
 
 
-def _reaches(at_least: int | None, log: ChainLog) -> bool:
+def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:
     return not at_least or (
         len(log.data) >= WORD_BYTES and int.from_bytes(log.data[:WORD_BYTES], "big") >= at_least
     )
 
 
-def runs_in(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
-    """What a schedule's events tell of its occurrences."""
+def decode_runs(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
+    """Decode a schedule's logs into the outcomes of its occurrences."""
     contract = load_contract("TimedSchedule")
-    return tuple(run for log in logs if (run := _run(contract, log)) is not None)
+    return tuple(run for log in logs if (run := _decode_run(contract, log)) is not None)
 
 
-def _run(contract: Contract, log: ChainLog) -> Run | None:
+def _decode_run(contract: Contract, log: ChainLog) -> Run | None:
     match contract.event(list(log.topics), log.data):
         case "Started", {"occurrence": at, "executionId": execution_id}:
             return Run(at, "started", ExecutionId(execution_id))

@@ -1,7 +1,7 @@
-"""Finds the schedules that matter in lists to which anybody may add.
+"""Selects the schedules to serve from an append-only on-chain list to which anyone can add.
 
-A list only grows. Each look reads its newest page, and goes on where the last look stopped. So it makes a limited
-number of requests, and thousands of schedules that hold nothing delay no other.
+Each poll reads the last page of the list, and continues through the other pages where the previous poll stopped. The
+number of requests per poll is therefore bounded, and thousands of unfunded schedules cannot delay the others.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -13,122 +13,136 @@ from hourglass.extensions.schedules.contracts.port import Overview
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
-MOST_PAGES = 10
-"""Pages of a list that one look reads."""
-PAGE = 200
-"""Schedules whose state is read at once: the computation stays far below endpoints' limits."""
-MOST_KEPT = 1_000
-"""Schedules that are read again at each look."""
-MOST_REFUSED = 50
-"""Requests of a look that an endpoint may refuse, for want of gas."""
-MOST_CHECKED = 50
-"""Workflows of which a look asks whether they are registered: first those of known creators, then those never asked
-about."""
-MOST_REMEMBERED = 10_000
-"""Workflows that were not registered, and schedules that could not be read."""
-AGAIN_AFTER = 100
-"""Looks until a schedule that could not be read is tried again."""
+MAX_PAGES_PER_POLL = 10
+"""Maximum number of list pages read per poll."""
+PAGE_SIZE = 200
+"""Number of schedules whose state is read per request. This stays well below RPC endpoints' gas limits."""
+MAX_TRACKED = 1_000
+"""Maximum number of schedules that are tracked and re-read at each poll."""
+MAX_FAILED_REQUESTS = 50
+"""Maximum number of state requests per poll that may fail, for example by exceeding the endpoint's gas limit."""
+MAX_REGISTRATION_CHECKS = 50
+"""Maximum number of workflow registration checks per poll. Known creators go first, then unchecked workflows."""
+NEGATIVE_CACHE_SIZE = 10_000
+"""Size of the caches of unregistered workflows and unreadable schedules."""
+RETRY_AFTER_POLLS = 100
+"""Number of polls after which an unreadable schedule is retried."""
 
 
 @dataclass(slots=True)
-class Pages:
-    """Turns the pages of a list that may be longer than one look can read."""
+class PageRotation:
+    """Rotates through the pages of a list that is too long to read in one poll."""
 
-    _turned: int = 0
+    _offset: int = 0
 
     def next(self, count: int, size: int) -> list[int]:
-        """The first number of each page to read now, from 1."""
-        newest = max(1, count - size + 1)
-        others = -(-(newest - 1) // size)
-        now = min(others, MOST_PAGES - 1)
-        found = [1 + (self._turned + turn) % others * size for turn in range(now)]
-        self._turned = (self._turned + now) % max(1, others)
-        return [newest, *found] if count else []
+        """Return the 1-based start index of each page to read in this poll, beginning with the last page."""
+        last_page_start = max(1, count - size + 1)
+        other_pages = -(-(last_page_start - 1) // size)
+        page_count = min(other_pages, MAX_PAGES_PER_POLL - 1)
+        found = [1 + (self._offset + offset) % other_pages * size for offset in range(page_count)]
+        self._offset = (self._offset + page_count) % max(1, other_pages)
+        return [last_page_start, *found] if count else []
 
 
 @dataclass(slots=True)
 class ScheduleList:
-    """The schedules of one kind."""
+    """Tracks the highest-priority schedules of one type (time-based or event)."""
 
     candidates: Callable[[], Awaitable[Sequence[Address]]]
-    """Reads some of the list: those worth a look."""
-    stand: Callable[[Sequence[Address]], Awaitable[Sequence[Overview]]]
-    """Reads the state of schedules. Raises ChainError if they are too many for an endpoint."""
+    """Reads part of the on-chain list and returns the candidate schedules in it."""
+    read_overviews: Callable[[Sequence[Address]], Awaitable[Sequence[Overview]]]
+    """Reads the state of schedules. Raises `ChainError` if the batch is too large for the RPC endpoint."""
     is_registered: Callable[[Address, str], Awaitable[bool]]
-    """Does this account have a workflow of this name?"""
-    _kept: dict[Address, Overview] = field(default_factory=dict)
-    _size: int = PAGE
+    """Returns True if the account has registered a workflow with this name."""
+    _tracked: dict[Address, Overview] = field(default_factory=dict)
+    _batch_size: int = PAGE_SIZE
     _registered: set[tuple[Address, str]] = field(default_factory=set)
     _checked: BoundedCache[tuple[Address, str], int] = field(
-        default_factory=lambda: BoundedCache(MOST_REMEMBERED)
+        default_factory=lambda: BoundedCache(NEGATIVE_CACHE_SIZE)
     )
-    """The look at which a workflow was not registered."""
-    _unreadable: BoundedCache[Address, int] = field(default_factory=lambda: BoundedCache(MOST_REMEMBERED))
-    """The look at which such a schedule is tried again."""
-    _looks: int = 0
+    """For each unregistered workflow, the number of the poll that last checked it."""
+    _unreadable: BoundedCache[Address, int] = field(default_factory=lambda: BoundedCache(NEGATIVE_CACHE_SIZE))
+    """For each unreadable schedule, the number of the poll at which it is retried."""
+    _poll_count: int = 0
 
-    async def look(self) -> tuple[Overview, ...]:
-        """Those known by now, the first to serve first. Raises ChainError."""
-        found = [one for one in await self.candidates() if self._looks >= self._unreadable.get(one, 0)]
-        self._kept |= await self._states(list(dict.fromkeys([*self._kept, *found])))
-        await self._check_workflows()
-        self._looks += 1
-        known = [
-            replace(one, is_registered=(one.creator, one.workflow) in self._registered)
-            for one in self._kept.values()
+    async def poll(self) -> tuple[Overview, ...]:
+        """Refresh the tracked schedules and return them, highest priority first. Raises `ChainError`."""
+        found = [
+            address
+            for address in await self.candidates()
+            if self._poll_count >= self._unreadable.get(address, 0)
         ]
-        self._kept = {one.schedule: one for one in sorted(known, key=claim)[:MOST_KEPT]}
-        return tuple(self._kept.values())
+        self._tracked |= await self._read_states(list(dict.fromkeys([*self._tracked, *found])))
+        await self._check_workflows()
+        self._poll_count += 1
+        known = [
+            replace(overview, is_registered=(overview.creator, overview.workflow) in self._registered)
+            for overview in self._tracked.values()
+        ]
+        self._tracked = {
+            overview.schedule: overview for overview in sorted(known, key=serving_priority)[:MAX_TRACKED]
+        }
+        return tuple(self._tracked.values())
 
     def workflow_of(self, schedule: Address) -> tuple[Address, str] | None:
-        """Creator and name of the workflow that it starts; None if the latest look did not see the schedule."""
-        one = self._kept.get(schedule)
-        return None if one is None else (one.creator, one.workflow)
+        """Return the creator and name of a schedule's workflow, or None if the schedule is not tracked."""
+        overview = self._tracked.get(schedule)
+        return None if overview is None else (overview.creator, overview.workflow)
 
-    async def _states(self, which: Sequence[Address]) -> dict[Address, Overview]:
-        """Those that can be read. Anybody may create schedules whose terms take much gas to read, and a reorg may have
-        removed some: only these are left out."""
+    async def _read_states(self, addresses: Sequence[Address]) -> dict[Address, Overview]:
+        """Read the state of the schedules in adaptive batches, skipping only those that cannot be read.
+
+        A schedule is unreadable if its terms take too much gas to read, or if a reorg has removed it.
+        """
         found: dict[Address, Overview] = {}
         at = refused = 0
-        while at < len(which) and refused < MOST_REFUSED:
-            some = which[at : at + self._size]
+        while at < len(addresses) and refused < MAX_FAILED_REQUESTS:
+            batch = addresses[at : at + self._batch_size]
             try:
-                found |= {one.schedule: one for one in await self.stand(some)}
+                found |= {overview.schedule: overview for overview in await self.read_overviews(batch)}
             except ChainError as error:
-                if not is_too_much(error):
+                if not may_succeed_with_smaller_batch(error):
                     raise
                 refused += 1
-                if len(some) == 1:
-                    self._kept.pop(some[0], None)
-                    self._unreadable[some[0]] = self._looks + AGAIN_AFTER
+                if len(batch) == 1:
+                    self._tracked.pop(batch[0], None)
+                    self._unreadable[batch[0]] = self._poll_count + RETRY_AFTER_POLLS
                     at += 1
-                self._size = max(1, len(some) // 4)
+                self._batch_size = max(1, len(batch) // 4)
                 continue
-            at += len(some)
-            self._size = min(2 * self._size, PAGE)
+            at += len(batch)
+            self._batch_size = min(2 * self._batch_size, PAGE_SIZE)
         return found
 
     async def _check_workflows(self) -> None:
-        """Without a workflow nothing can be started, whatever the deposit."""
+        """Check which schedules refer to a registered workflow. The others cannot start anything, even if funded."""
         creators = {creator for creator, _ in self._registered}
-        named = dict.fromkeys((one.creator, one.workflow) for one in self._kept.values())
-        unknown = [one for one in named if one not in self._registered]
-        unknown.sort(key=lambda one: (one[0] not in creators, self._checked.get(one, -1)))
-        for one in unknown[:MOST_CHECKED]:
-            self._checked.pop(one, None)
-            if await self.is_registered(*one):
-                self._registered.add(one)
+        named = dict.fromkeys((overview.creator, overview.workflow) for overview in self._tracked.values())
+        unknown = [workflow for workflow in named if workflow not in self._registered]
+        unknown.sort(key=lambda workflow: (workflow[0] not in creators, self._checked.get(workflow, -1)))
+        for workflow in unknown[:MAX_REGISTRATION_CHECKS]:
+            self._checked.pop(workflow, None)
+            if await self.is_registered(*workflow):
+                self._registered.add(workflow)
             else:
-                self._checked[one] = self._looks
+                self._checked[workflow] = self._poll_count
 
 
-def claim(one: Overview) -> tuple[bool, bool, int]:
-    """Sorts schedules by their claim to be served: the creators' own first, then those that can pay, by deposit."""
-    return not one.is_own, not (one.can_pay and one.is_registered), -one.balance_wei
+def serving_priority(overview: Overview) -> tuple[bool, bool, int]:
+    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by deposit."""
+    return (
+        not overview.is_creator_owned,
+        not (overview.can_pay and overview.is_registered),
+        -overview.balance_wei,
+    )
 
 
-def is_too_much(error: ChainError) -> bool:
-    """Might there be an answer for fewer schedules? Their terms are anybody's: a name may not even be text."""
+def may_succeed_with_smaller_batch(error: ChainError) -> bool:
+    """Return True if the read may succeed with fewer schedules.
+
+    A schedule's terms are untrusted input: they can be very large, and a name may not even be valid text.
+    """
     return isinstance(error, RevertedError) or error.reason in (
         Reason.ENDPOINT_REFUSED,
         Reason.CONTRACT_MISSING,

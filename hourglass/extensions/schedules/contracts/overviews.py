@@ -1,25 +1,25 @@
-"""Converts what `Schedules` tells of a schedule. Pure."""
+"""Converts the results of the `Schedules` contract's overview functions to `Overview` objects."""
 
 from typing import Any
 
-from hourglass.extensions.schedules.contracts.calls import schedule_of
-from hourglass.extensions.schedules.contracts.event_names import in_words
+from hourglass.extensions.schedules.contracts.calls import decode_terms
+from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
-from hourglass.workflow.schedules import Spent, due_per_day, lasts_until
+from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time, occurrences_per_day
 
 NEVER = 2**40 - 1
 START_GAS = 400_000
-"""Estimate for a start before one is known: docs/contracts.md has measured values."""
-LEAST_START_GAS = 100_000
-"""No start takes less."""
+"""Estimated gas of a start, used until a schedule has a spending history. See docs/contracts.md for measurements."""
+MIN_START_GAS = 100_000
+"""Lower bound for the gas of a start."""
 
 
 def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
-    """A schedule with fixed times, without what it has due: only the contract finds that at a limited cost."""
+    """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it cheaply."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
-    (per_day, most_for_gas, runs), spent = limits, spent_by(spending)
-    creator, workflow, found = schedule_of(terms, runs)
-    price = min(gas_price_wei, most_for_gas)
+    (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
+    creator, workflow, found = decode_terms(terms, runs)
+    price = min(gas_price_wei, max_gas_price)
     return Overview(
         schedule=schedule,
         owner=owner,
@@ -30,17 +30,19 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         balance_wei=balance,
         starts=found.when,
         limits=Limits(*limits),
-        spent_today_wei=spent.on(now),
-        lasts_until=lasts_until(balance, spent, per_day, now, due_per_day(found) * START_GAS * price),
-        can_pay=balance >= LEAST_START_GAS * price,
+        spent_today_wei=spent.spent_on_day(now),
+        lasts_until=estimate_depletion_time(
+            balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price
+        ),
+        can_pay=balance >= MIN_START_GAS * price,
     )
 
 
 def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
-    """A schedule for events."""
+    """Decode an event schedule's overview."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
-    spent, wanted = spent_by(spending), tuple(topic if any(topic) else None for topic in topics)
+    spent, wanted = decode_spending(spending), tuple(topic if any(topic) else None for topic in topics)
     return Overview(
         schedule=schedule,
         owner=owner,
@@ -49,16 +51,16 @@ def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         next_at=None,
         is_paused=spending[2],
         balance_wei=balance,
-        starts=in_words(emitter, wanted),
+        starts=describe_trigger(emitter, wanted),
         awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
         limits=Limits(*limits),
-        spent_today_wei=spent.on(now),
-        lasts_until=lasts_until(balance, spent, limits[0], now, 0),
-        can_pay=balance >= LEAST_START_GAS * min(gas_price_wei, limits[1]),
+        spent_today_wei=spent.spent_on_day(now),
+        lasts_until=estimate_depletion_time(balance, spent, limits[0], now, 0),
+        can_pay=balance >= MIN_START_GAS * min(gas_price_wei, limits[1]),
     )
 
 
-def spent_by(spending: tuple[Any, ...]) -> Spent:
-    """From the contract's `Spending`."""
+def decode_spending(spending: tuple[Any, ...]) -> RecentSpending:
+    """Convert the contract's `Spending` struct to a `RecentSpending`."""
     day, wei, _, day_before, wei_before = spending
-    return Spent(day, wei, day_before, wei_before)
+    return RecentSpending(day, wei, day_before, wei_before)

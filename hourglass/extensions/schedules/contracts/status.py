@@ -1,4 +1,4 @@
-"""Explains in one sentence why a schedule has not started anything, and what to do. Pure."""
+"""Describes a schedule's status in one sentence, with the cause of any problem and advice. This module does no I/O."""
 
 import re
 from collections.abc import Sequence
@@ -10,198 +10,227 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.extensions.schedules.contracts.port import Overview, Run
 from hourglass.reasons import Reason
 
-PATIENCE_S = 120
-"""One of the aggregators has had its turn by then."""
-WARN_S = 3 * 86_400
-"""Warn if a deposit lasts no longer than this."""
-DIGITS = 4
-LAST_S = 253_402_300_799
-"""The last second that Python can show."""
+UNSERVED_GRACE_S = 120
+"""Grace period before a due occurrence is reported as unserved. An aggregator should have started it by then."""
+LOW_DEPOSIT_WARNING_S = 3 * 86_400
+"""Warn if the deposit is estimated to run out within this many seconds."""
+SIGNIFICANT_DIGITS = 4
+MAX_TIMESTAMP = 253_402_300_799
+"""The largest Unix timestamp that Python's `datetime` can represent."""
 WEI_PER_GWEI = 10**9
-MAKE_AGAIN = (
-    "Create it again: schedules of the present release pay at once, and are served by their deposit. Then end this one "
-    "with `hourglass schedule delete`."
+RECREATE_ADVICE = (
+    "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
+    "their deposit. Then remove the old schedule with `hourglass schedule delete`."
 )
-REFUSAL = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
+CONTRACT_ERROR_PATTERN = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
 class ScheduleStatus:
-    """A schedule's state in words."""
+    """A human-readable status of a schedule, with an optional reason code and advice."""
 
     sentence: str
     cause: Reason | None = None
-    """None: nothing prevents a start."""
+    """The reason code of the problem, or None if nothing prevents a start."""
     advice: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class PossibleStart:
-    """A start that is possible now."""
+    """An occurrence that is due and could be started now."""
 
     since: int
-    """In Unix seconds."""
+    """The time since which the occurrence has been due, in Unix seconds."""
     block: int | None = None
-    """The block of its event."""
+    """The block of the triggering event, or None for a time-based schedule."""
 
     def __str__(self) -> str:
         return (
-            f"the occurrence of {time(self.since)}"
+            f"the occurrence of {format_time(self.since)}"
             if self.block is None
             else f"the event of block {self.block}"
         )
 
 
 @dataclass(frozen=True, slots=True)
-class LeftOut:
-    """The latest occurrences, if they were skipped or missed."""
+class MissedOccurrence:
+    """A schedule's most recent skipped or missed occurrence."""
 
     run: Run
     refusal: str | None = None
-    """Why a missed occurrence could not be started then, in the contract's words; empty: it could; None: unknown."""
+    """The contract error that prevented the start. An empty string means there was no error, and None means unknown."""
 
 
-def left_out(runs: Sequence[Run]) -> Run | None:
-    """The latest occurrence that was skipped or missed, unless others were started since. `runs`: the oldest first."""
+def latest_missed_run(runs: Sequence[Run]) -> Run | None:
+    """Return the latest skipped or missed run, or None if later runs have started normally. `runs` is oldest first."""
     if runs and runs[-1].outcome == "skipped":
         return runs[-1]
-    # A missed occurrence is reported with the start that follows it.
+    # The contract logs a missed occurrence together with the next start, so it is the second-to-last run.
     return next((run for run in runs[-2:-1] if run.outcome == "missed"), None)
 
 
-def standing(
-    one: Overview,
+def describe_schedule(
+    schedule: Overview,
     now: int,
     due: PossibleStart | None = None,
     refusal: str = "",
-    before: LeftOut | None = None,
+    before: MissedOccurrence | None = None,
 ) -> ScheduleStatus:
-    """`refusal`: why nothing can be started, in the contract's words. `before`: the occurrences left out last."""
-    found = _standing(one, now, due, refusal, before)
-    if not runs_dry(one, now) or found.cause is not None:
+    """Describe the schedule's status, and add a warning if its deposit is about to run out.
+
+    `refusal` is the contract error that prevents a start, if any. `before` is the latest skipped or missed occurrence.
+    """
+    found = _describe_state(schedule, now, due, refusal, before)
+    if not is_deposit_low(schedule, now) or found.cause is not None:
         return found
-    deposit, until = ether(one.balance_wei), time(one.lasts_until or now)
+    deposit, until = format_ether(schedule.balance_wei), format_time(schedule.lasts_until or now)
     return ScheduleStatus(
         f"{found.sentence} Its deposit of {deposit} lasts until about {until}.",
         Reason.SCHEDULE_RUNS_DRY,
-        _add_to(one),
+        _deposit_advice(schedule),
     )
 
 
-def runs_dry(one: Overview, now: int) -> bool:
-    """Will its deposit be used up within days?"""
-    return is_active(one) and one.lasts_until is not None and one.lasts_until <= now + WARN_S
+def is_deposit_low(schedule: Overview, now: int) -> bool:
+    """Return True if the schedule is active and its deposit is estimated to run out within three days."""
+    return (
+        is_active(schedule)
+        and schedule.lasts_until is not None
+        and schedule.lasts_until <= now + LOW_DEPOSIT_WARNING_S
+    )
 
 
-def is_active(one: Overview) -> bool:
-    """Is it neither paused nor ended?"""
-    has_runs = one.limits is None or one.limits.runs > 0
-    return has_runs and not one.is_paused and (one.is_for_events or one.next_at is not None)
+def is_active(schedule: Overview) -> bool:
+    """Return True if the schedule is neither paused nor ended."""
+    has_runs = schedule.limits is None or schedule.limits.runs > 0
+    return has_runs and not schedule.is_paused and (schedule.is_for_events or schedule.next_at is not None)
 
 
-def _standing(
-    one: Overview, now: int, due: PossibleStart | None, refusal: str, before: LeftOut | None
+def _describe_state(
+    schedule: Overview, now: int, due: PossibleStart | None, refusal: str, before: MissedOccurrence | None
 ) -> ScheduleStatus:
-    name = f"The schedule of {one.workflow!r}"
-    if one.is_paused:
-        resumed = f"`hourglass schedule resume {one.schedule}` resumes it."
-        return ScheduleStatus(f"{name} is paused, and starts nothing.", Reason.NOT_DUE, resumed)
-    if not is_active(one):
-        left = f"`hourglass schedule delete {one.schedule}` returns the rest of its deposit: {ether(one.balance_wei)}."
-        ended = f"{name} has ended and starts nothing more."
-        return ScheduleStatus(ended, Reason.NOT_DUE, left if one.balance_wei else "")
-    if not refusal and not one.is_registered:
-        refusal = f"NoWorkflow({one.creator}, {one.workflow})"
-    if refusal:
-        found = explained(refusal, one)
-        what = "starts nothing" if due is None else f"has not started {due}"
-        return ScheduleStatus(f"{name} {what}: {found.sentence}.", found.cause, found.advice)
-    if one.balance_wei == 0:
-        return ScheduleStatus(
-            f"{name} has no deposit, and starts nothing.", Reason.SCHEDULE_UNPAID, _add_to(one)
+    name = f"The schedule of {schedule.workflow!r}"
+    if schedule.is_paused:
+        resumed = f"`hourglass schedule resume {schedule.schedule}` resumes it."
+        return ScheduleStatus(f"{name} is paused and will not start executions.", Reason.NOT_DUE, resumed)
+    if not is_active(schedule):
+        left = (
+            f"`hourglass schedule delete {schedule.schedule}` returns the rest of its deposit: "
+            f"{format_ether(schedule.balance_wei)}."
         )
-    if not one.can_pay:
-        poor = f"{name} starts nothing: its deposit of {ether(one.balance_wei)} does not pay for a start."
-        return ScheduleStatus(poor, Reason.SCHEDULE_UNPAID, _add_to(one))
-    if due is not None and now - due.since > PATIENCE_S:
+        ended = f"{name} has ended and will not start any more executions."
+        return ScheduleStatus(ended, Reason.NOT_DUE, left if schedule.balance_wei else "")
+    if not refusal and not schedule.is_registered:
+        refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
+    if refusal:
+        found = explain_contract_error(refusal, schedule)
+        problem = "cannot start executions" if due is None else f"has not started {due}"
+        return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
+    if schedule.balance_wei == 0:
+        return ScheduleStatus(
+            f"{name} has no deposit, so it cannot start executions.",
+            Reason.SCHEDULE_UNPAID,
+            _deposit_advice(schedule),
+        )
+    if not schedule.can_pay:
+        underfunded = (
+            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not cover the cost "
+            "of a start."
+        )
+        return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
+    if due is not None and now - due.since > UNSERVED_GRACE_S:
         unserved = Reason.SCHEDULE_UNSERVED
-        return ScheduleStatus(f"{name} could start {due}, but no aggregator does.", unserved, unserved.advice)
+        return ScheduleStatus(
+            f"{name} could start {due}, but no aggregator has sent the transaction.",
+            unserved,
+            unserved.advice,
+        )
     if due is not None:
         return ScheduleStatus(f"{name} is about to start {due}.")
-    if one.next_at is not None and one.next_at < now - PATIENCE_S:
+    if schedule.next_at is not None and schedule.next_at < now - UNSERVED_GRACE_S:
         unserved = Reason.SCHEDULE_UNSERVED
-        missed = f"{name} has missed the occurrence of {time(one.next_at)}: nobody started it in time."
+        missed = (
+            f"{name} has missed the occurrence of {format_time(schedule.next_at)}: nobody started it in time."
+        )
         return ScheduleStatus(missed, unserved, unserved.advice)
-    waits = f"{name} waits for {_next(one)}"
+    waiting_sentence = f"{name} waits for {_describe_next_trigger(schedule)}"
     if before is not None:
-        return _left_out(one, waits, before)
-    if one.awaits is not None and one.awaits.at_least is None and not one.is_own:
-        later = "It pays for a start only after a result, so aggregators start few executions at a time."
-        return ScheduleStatus(f"{waits}. {later}", Reason.SCHEDULE_UNPAID, MAKE_AGAIN)
-    return ScheduleStatus(f"{waits}.")
+        return _describe_missed(schedule, waiting_sentence, before)
+    if schedule.awaits is not None and schedule.awaits.at_least is None and not schedule.is_creator_owned:
+        later = (
+            "This schedule reimburses a start only after a result, so aggregators limit its concurrent "
+            "executions."
+        )
+        return ScheduleStatus(f"{waiting_sentence}. {later}", Reason.SCHEDULE_UNPAID, RECREATE_ADVICE)
+    return ScheduleStatus(f"{waiting_sentence}.")
 
 
-def _left_out(one: Overview, waits: str, before: LeftOut) -> ScheduleStatus:
+def _describe_missed(schedule: Overview, waiting_sentence: str, before: MissedOccurrence) -> ScheduleStatus:
     run = before.run
     if run.execution_id is not None:
         execution = f"0x{run.execution_id.hex()}"
         return ScheduleStatus(
-            f"{waits}; that of {time(run.at)} was skipped because execution {execution} was still running.",
+            f"{waiting_sentence}; the occurrence of {format_time(run.at)} was skipped because execution {execution} "
+            "was still running.",
             Reason.NOT_DUE,
-            f'`hourglass why {execution}` says what took so long. With `overlap="wait"` or "start" none is skipped.',
+            f'`hourglass why {execution}` explains the delay. Set `overlap` to "wait" or "start" to avoid skipping '
+            "occurrences.",
         )
-    why = ScheduleStatus("nobody started it in time", Reason.SCHEDULE_UNSERVED)
+    cause = ScheduleStatus("nobody started it in time", Reason.SCHEDULE_UNSERVED)
     if before.refusal:
-        why = explained(before.refusal, one)
+        cause = explain_contract_error(before.refusal, schedule)
     elif before.refusal is not None:
-        why = ScheduleStatus("it could have been started, but no aggregator did", Reason.SCHEDULE_UNSERVED)
-    span = f"from {time(run.at)} until {time((run.until or run.at) - 1)}"
+        cause = ScheduleStatus("it could have been started, but no aggregator did", Reason.SCHEDULE_UNSERVED)
+    span = f"from {format_time(run.at)} until {format_time((run.until or run.at) - 1)}"
     return ScheduleStatus(
-        f"{waits}; what was due {span} was missed: {why.sentence}.",
-        why.cause,
-        'With `catch_up="6h"`, for example, missed occurrences are started later.',
+        f"{waiting_sentence}; the occurrences {span} were missed: {cause.sentence}.",
+        cause.cause,
+        'Set `catch_up`, for example to "6h", to start missed occurrences late.',
     )
 
 
-def _next(one: Overview) -> str:
-    if one.is_for_events:
-        return f"the next {one.starts}"
-    return "its next occurrence" + (f", at {time(one.next_at)}" if one.next_at else "")
+def _describe_next_trigger(schedule: Overview) -> str:
+    if schedule.is_for_events:
+        return f"the next {schedule.starts}"
+    return "its next occurrence" + (f", at {format_time(schedule.next_at)}" if schedule.next_at else "")
 
 
-def explained(refusal: str, one: Overview) -> ScheduleStatus:
-    """A contract's error as a clause of a sentence."""
-    matched = REFUSAL.fullmatch(refusal)
+def explain_contract_error(refusal: str, schedule: Overview) -> ScheduleStatus:
+    """Convert a contract error to a sentence fragment, a reason code and advice."""
+    matched = CONTRACT_ERROR_PATTERN.fullmatch(refusal)
     name, fields = (matched[1], matched[2].split(", ", 1)) if matched else (refusal, [])
-    limit = f"`hourglass schedule limit {one.schedule}"
+    limit = f"`hourglass schedule limit {schedule.schedule}"
     match name, fields:
         case "DepositTooSmall", [needed, left]:
-            costs = f"a start costs {ether(int(needed))}, but its deposit holds {ether(int(left))}"
-            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _add_to(one))
-        case "DailyLimitReached", [most, wanted]:
-            return ScheduleStatus(
-                f"it may spend {ether(int(most))} a day, and would exceed that with {ether(int(wanted))}",
-                Reason.SCHEDULE_UNPAID,
-                f"It continues tomorrow (UTC), or with {limit} --per-day …`.",
+            costs = (
+                f"a start costs {format_ether(int(needed))}, but its deposit holds {format_ether(int(left))}"
             )
-        case "GasTooDear", [price, most]:
-            dear, limited = int(price) / WEI_PER_GWEI, int(most) / WEI_PER_GWEI
+            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
+        case "DailyLimitReached", [maximum, wanted]:
             return ScheduleStatus(
-                f"gas costs {dear:g} gwei, but it pays at most {limited:g}",
+                f"its daily limit is {format_ether(int(maximum))}, and another start would raise today's spending to "
+                f"{format_ether(int(wanted))}",
                 Reason.SCHEDULE_UNPAID,
-                f"It continues once gas is cheaper, or with {limit} --max-gas-price …`.",
+                f"The schedule resumes tomorrow (UTC). To raise the limit, run {limit} --per-day …`.",
+            )
+        case "GasTooDear", [price, maximum]:
+            price_gwei, limit_gwei = int(price) / WEI_PER_GWEI, int(maximum) / WEI_PER_GWEI
+            return ScheduleStatus(
+                f"the gas price is {price_gwei:g} gwei, but the schedule pays at most {limit_gwei:g} gwei",
+                Reason.SCHEDULE_UNPAID,
+                f"The schedule resumes when the gas price falls. To raise the limit, run {limit} --max-gas-price …`.",
             )
         case "StartsUnpaid", [count]:
             return ScheduleStatus(
-                f"it has not paid for {count} starts, which it does only after a result",
+                f"it has not yet reimbursed {count} starts, because it pays only after a result",
                 Reason.SCHEDULE_UNPAID,
-                MAKE_AGAIN,
+                RECREATE_ADVICE,
             )
         case "StillRunning", [execution]:
             return ScheduleStatus(
                 f"it waits for execution {execution} to end",
                 Reason.NOT_DUE,
-                f"`hourglass why {execution}` says why.",
+                f"`hourglass why {execution}` explains why the execution is still running.",
             )
         case "NoWorkflow", [creator, workflow]:
             return ScheduleStatus(
@@ -214,18 +243,18 @@ def explained(refusal: str, one: Overview) -> ScheduleStatus:
             return ScheduleStatus(f"{reason.summary.rstrip('.')} ({refusal})", reason, reason.advice)
 
 
-def time(at: int) -> str:
-    """A second in UTC. Anybody may create a schedule for the year 30,000."""
-    if at > LAST_S:
+def format_time(at: int) -> str:
+    """Format a Unix timestamp in UTC. Handles years after 9999, because anyone can schedule such a date."""
+    if at > MAX_TIMESTAMP:
         return "after the year 9999"
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def ether(wei: int) -> str:
-    """The leading digits of an amount, rounded down."""
-    unsaid = 10 ** max(0, len(str(wei)) - DIGITS)
-    return ETHER.shown(wei // unsaid * unsaid)
+def format_ether(wei: int) -> str:
+    """Format an amount of wei as ether, rounded down to four significant digits."""
+    precision = 10 ** max(0, len(str(wei)) - SIGNIFICANT_DIGITS)
+    return ETHER.format_amount(wei // precision * precision)
 
 
-def _add_to(one: Overview) -> str:
-    return f"`hourglass schedule deposit {one.schedule} ETHER` adds to it."
+def _deposit_advice(schedule: Overview) -> str:
+    return f"Add funds with `hourglass schedule deposit {schedule.schedule} ETHER`."

@@ -1,4 +1,4 @@
-"""Reads from the chain why a schedule has not started what was due."""
+"""Reads a schedule's state from the chain and diagnoses why a due occurrence has not started."""
 
 from dataclasses import dataclass
 
@@ -8,73 +8,86 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, Overview, Run
 from hourglass.extensions.schedules.contracts.status import (
-    LeftOut,
+    MissedOccurrence,
     PossibleStart,
     ScheduleStatus,
-    left_out,
-    standing,
+    describe_schedule,
+    latest_missed_run,
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-RUNS = 10
-"""Occurrences whose outcome is read."""
+RECENT_RUNS = 10
+"""Number of recent occurrences whose outcome is read."""
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
-    """All data about a schedule."""
+class ScheduleReport:
+    """A schedule's state, recent runs and diagnosed status."""
 
     stands: Overview
     runs: tuple[Run, ...]
-    """The outcome of its latest occurrences, the oldest first."""
+    """The outcomes of the schedule's latest occurrences, oldest first."""
     standing: ScheduleStatus
 
 
-async def inquire(schedules: EvmSchedules, which: Address, deliveries: EvmDeliveries | None = None) -> Found:
-    """Raises ConfigError(UNKNOWN_NAME) if there is no schedule at the address.
+async def diagnose_schedule(
+    schedules: EvmSchedules, address: Address, deliveries: EvmDeliveries | None = None
+) -> ScheduleReport:
+    """Read and diagnose a schedule. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule.
 
-    `deliveries` records the starters that a creator trusts.
+    `deliveries` is the contract that records which starters a workflow's creator trusts.
     """
-    one, runs = await schedules.named(await schedules.one(which)), await schedules.latest_runs(which, RUNS)
+    overview, runs = (
+        await schedules.add_trigger_names(await schedules.get_overview(address)),
+        await schedules.latest_runs(address, RECENT_RUNS),
+    )
     now = (await schedules.chain.head()).timestamp
-    if await schedules.chain.latest_workflow(one.creator, one.workflow) is None:
-        missing = f"NoWorkflow({one.creator}, {one.workflow})"
-        return Found(one, runs, standing(one, now, refusal=missing))
-    # Simulate with an account that has ether: the endpoint refuses others before it calls the contract.
-    sender = next(iter(await schedules.aggregators()), one.owner)
-    occurrence, due = await _due(schedules, one, now)
-    if occurrence is not None and not one.is_paused:
+    if await schedules.chain.latest_workflow(overview.creator, overview.workflow) is None:
+        missing = f"NoWorkflow({overview.creator}, {overview.workflow})"
+        return ScheduleReport(overview, runs, describe_schedule(overview, now, refusal=missing))
+    # Simulate from a funded account, because the endpoint rejects unfunded senders before it runs the call.
+    sender = next(iter(await schedules.aggregators()), overview.owner)
+    occurrence, due = await _latest_due_occurrence(schedules, overview, now)
+    if occurrence is not None and not overview.is_paused:
         authorization = Authorization(schedules.chain, EvmInitiators(schedules.chain, deliveries, schedules))
-        if (rejection := await check_upstream(authorization, one.creator, occurrence)) is not None:
-            status = standing(one, now)
+        if (rejection := await check_upstream(authorization, overview.creator, occurrence)) is not None:
+            status = describe_schedule(overview, now)
             if status.cause is None:
-                sentence = f"{status.sentence} The latest one starts nothing. {rejection.detail}"
+                sentence = (
+                    f"{status.sentence} The latest event will not start an execution. {rejection.detail}"
+                )
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
-            return Found(one, runs, status)
+            return ScheduleReport(overview, runs, status)
         ready = await schedules.prepare(occurrence, sender)
         if not isinstance(ready, NotStarted):
-            return Found(one, runs, standing(one, now, due))
+            return ScheduleReport(overview, runs, describe_schedule(overview, now, due))
         if not ready.is_over:
-            return Found(one, runs, standing(one, now, due, ready.detail))
-    missed = None if one.is_for_events else left_out(runs)
+            return ScheduleReport(overview, runs, describe_schedule(overview, now, due, ready.detail))
+    missed = None if overview.is_for_events else latest_missed_run(runs)
     if missed is None:
-        return Found(one, runs, standing(one, now))
-    refusal = None if missed.until is None else await schedules.refused_at(which, missed.until - 1, sender)
-    return Found(one, runs, standing(one, now, before=LeftOut(missed, refusal)))
+        return ScheduleReport(overview, runs, describe_schedule(overview, now))
+    refusal = (
+        None
+        if missed.until is None
+        else await schedules.past_failure_reason(address, missed.until - 1, sender)
+    )
+    return ScheduleReport(
+        overview, runs, describe_schedule(overview, now, before=MissedOccurrence(missed, refusal))
+    )
 
 
-async def _due(
-    schedules: EvmSchedules, one: Overview, now: int
+async def _latest_due_occurrence(
+    schedules: EvmSchedules, overview: Overview, now: int
 ) -> tuple[Occurrence | None, PossibleStart | None]:
-    """The latest occurrence that may still have to be started."""
-    if one.awaits is not None:
-        happened = await schedules.happened((one.awaits,), None)
+    """Return the latest occurrence that may still need to be started, or `(None, None)`."""
+    if overview.awaits is not None:
+        happened = await schedules.scan_events((overview.awaits,), None)
         if not happened.occurrences:
             return None, None
         latest = happened.occurrences[-1]
         block = await schedules.chain.block(BlockNumber(latest.at))
         return latest, PossibleStart(now if block is None else block.timestamp, latest.at)
-    # While it waits for the previous execution, it reports nothing as due.
-    at = await schedules.due_at(one.schedule) or one.next_at
-    return (None, None) if at is None or at > now else (Occurrence(one.schedule, at), PossibleStart(at))
+    # The contract reports nothing as due while it waits for the previous execution, so fall back to `next_at`.
+    at = await schedules.due_at(overview.schedule) or overview.next_at
+    return (None, None) if at is None or at > now else (Occurrence(overview.schedule, at), PossibleStart(at))

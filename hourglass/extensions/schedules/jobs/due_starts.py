@@ -1,16 +1,16 @@
-"""What schedules have due, as the contracts and the chain's events say. Pure."""
+"""Tracks the due occurrences of schedules, based on contract state and chain events. This module does no I/O."""
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from aggregator.leader_rotation import START, Progress, WorkState
-from hourglass.extensions.schedules.contracts.port import EventSchedule, Happened, Occurrence
+from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
+from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-SETTLED_LOOKS = 3
-"""How often a start for an event is seen before it is forgotten: 150 s after it no reorg takes it back."""
-MOST_FOLLOWED = 1_000
-"""Started events of one schedule that are looked at again."""
+CHECKS_UNTIL_FINAL = 3
+"""Number of checks (about 150 s) after which an event's start is treated as safe from reorgs and can be dropped."""
+MAX_RECHECKED_STARTS = 1_000
+"""Maximum number of started events per schedule that are kept for rechecking."""
 
 
 @dataclass(slots=True, eq=False)
@@ -18,72 +18,88 @@ class DueStart:
     """An occurrence for which an execution is to be started."""
 
     occurrence: Occurrence
-    progress: Progress
+    progress: RetryState
     may_restart: bool = False
-    """It was started, and may still fail without a result: then another execution is."""
+    """True if the started execution can still fail without a result, which would cause a restart."""
 
     @property
     def is_started(self) -> bool:
-        """Has somebody started an execution?"""
+        """True if this node or another account has started an execution for the occurrence."""
         return self.progress.state is WorkState.SENT
 
     @property
-    def is_settled(self) -> bool:
-        """Is there nothing more to do, whatever happens?"""
-        return self.is_started and not self.may_restart and self.progress.looks >= SETTLED_LOOKS
+    def is_final(self) -> bool:
+        """True if the start is final: it is safe from reorgs and cannot need a restart."""
+        return self.is_started and not self.may_restart and self.progress.rechecks >= CHECKS_UNTIL_FINAL
 
 
 @dataclass(slots=True)
 class DueStarts:
-    """All that is due, by schedule."""
+    """The due occurrences of all schedules, grouped by schedule."""
 
     by_schedule: dict[Address, dict[Occurrence, DueStart]] = field(default_factory=dict)
 
     def all(self) -> Iterator[DueStart]:
-        """Everything that is known."""
-        return (one for some in self.by_schedule.values() for one in some.values())
+        """Iterate over all tracked occurrences, whether started or not."""
+        return (start for starts in self.by_schedule.values() for start in starts.values())
 
-    def waiting(self, schedule: Address) -> int:
-        """Occurrences for which nobody has started an execution."""
-        return sum(not one.is_started for one in self.by_schedule.get(schedule, {}).values())
+    def count_waiting(self, schedule: Address) -> int:
+        """Count the schedule's occurrences that have not been started."""
+        return sum(not start.is_started for start in self.by_schedule.get(schedule, {}).values())
 
-    def take_times(self, which: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
-        """These schedules have this due, one occurrence each, and no longer what they had before. Is there anything?"""
-        due_at, has_any = {one.schedule: one for one in due}, False
-        for schedule in which:
+    def update_timed(self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
+        """Replace the due occurrence of each given time-based schedule, keeping starts that are in flight.
+
+        Returns True if any of these schedules has a tracked occurrence.
+        """
+        due_at, has_any = {occurrence.schedule: occurrence for occurrence in due}, False
+        for schedule in schedules:
             known = self.by_schedule.pop(schedule, {})
-            found = {one: start for one, start in known.items() if start.progress.is_under_way}
-            if (one := due_at.get(schedule)) is not None:
-                found[one] = known.get(one) or DueStart(one, Progress(now, START))
+            found = {occurrence: start for occurrence, start in known.items() if start.progress.is_in_flight}
+            if (occurrence := due_at.get(schedule)) is not None:
+                found[occurrence] = known.get(occurrence) or DueStart(
+                    occurrence, RetryState(now, SCHEDULE_RETRY_POLICY)
+                )
             if found:
                 self.by_schedule[schedule], has_any = found, True
         return has_any
 
-    def take_events(
-        self, schedule: EventSchedule, first: BlockNumber, happened: Happened, now: float
+    def merge_events(
+        self, schedule: EventSchedule, first: BlockNumber, happened: EventScan, now: float
     ) -> bool:
-        """These events have happened since the block `first`. Is there anything to start?
+        """Merge a scan of a schedule's events from block `first` on. Return True if the schedule has tracked
+        occurrences.
 
-        A reorg may have taken others back, and the owner may have resumed the schedule after them. An event is due
-        until an execution was started for it for good.
+        Drops events that a reorg removed, and events from before the owner last resumed the schedule. Any other event
+        stays tracked until its start is final.
         """
         known, found = self.by_schedule.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
         kept = {
-            one: start
-            for one, start in known.items()
-            if start.progress.is_under_way
-            or one in found
-            or (one.at >= schedule.since and not first <= one.at <= happened.through and not start.is_settled)
+            occurrence: start
+            for occurrence, start in known.items()
+            if start.progress.is_in_flight
+            or occurrence in found
+            or (
+                occurrence.at >= schedule.since
+                and not first <= occurrence.at <= happened.through
+                and not start.is_final
+            )
         }
-        over = [one for one, start in kept.items() if start.is_started and one not in found]
-        for one in over[:-MOST_FOLLOWED]:
-            del kept[one]
-        if kept := kept | {one: DueStart(one, Progress(now, START)) for one in found if one not in kept}:
+        started_earlier = [
+            occurrence for occurrence, start in kept.items() if start.is_started and occurrence not in found
+        ]
+        for occurrence in started_earlier[:-MAX_RECHECKED_STARTS]:
+            del kept[occurrence]
+        if kept := kept | {
+            occurrence: DueStart(occurrence, RetryState(now, SCHEDULE_RETRY_POLICY))
+            for occurrence in found
+            if occurrence not in kept
+        }:
             self.by_schedule[schedule.address] = kept
         return bool(kept)
 
-    def keep(self, schedules: Collection[Address]) -> None:
-        """Forget what other schedules have due."""
-        for gone in self.by_schedule.keys() - schedules:
-            if not any(one.progress.is_under_way for one in self.by_schedule[gone].values()):
-                del self.by_schedule[gone]
+    def retain_schedules(self, schedules: Collection[Address]) -> None:
+        """Drop the occurrences of all schedules that are not in `schedules`, unless a start is in flight."""
+        for removed in self.by_schedule.keys() - schedules:
+            if not any(start.progress.is_in_flight for start in self.by_schedule[removed].values()):
+                del self.by_schedule[removed]

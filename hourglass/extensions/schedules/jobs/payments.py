@@ -1,7 +1,8 @@
-"""Payments of schedules of the first release, which owe this aggregator for what it has started for events.
+"""The aggregator job that collects reimbursements from first-release event schedules.
 
-They pay once operators have certified a result, if their owner has left them enough. The chain tells what was started
-and paid for: also what was mined after a restart, or while the endpoint was behind.
+These schedules reimburse a start only after operators have certified a result, and only if enough deposit remains.
+Outstanding payments are derived from on-chain logs, so they include transactions that were mined after a restart or
+while the RPC endpoint lagged.
 """
 
 import asyncio
@@ -11,97 +12,110 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import PAYMENT, Progress
+from aggregator.leader_rotation import PAYMENT_RETRY_POLICY, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.calls import Receipt
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.port import Begun, EventSchedule, NotStarted, Schedules
+from hourglass.extensions.schedules.contracts.port import (
+    EventSchedule,
+    NotStarted,
+    Schedules,
+    StartedExecution,
+)
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
-MOST_UNPAID = 5
-"""Starts that a stranger's schedule of the first release may owe: its owner can withdraw the deposit first."""
+MAX_UNPAID_STARTS = 5
+"""Maximum number of unpaid starts for a third party's first-release schedule, whose owner can withdraw the deposit."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True, eq=False)
-class OwedPayment:
-    """What a schedule may owe for one start."""
+class PendingPayment:
+    """The reimbursement that a schedule may owe for one start."""
 
-    begun: Begun
-    progress: Progress
+    begun: StartedExecution
+    progress: RetryState
     is_paid: bool = False
 
 
 @dataclass(eq=False, kw_only=True)
-class PaymentWork(Work[OwedPayment]):
-    """Every aggregator has its own starts paid, so nobody waits for a turn."""
+class PaymentWork(Work[PendingPayment]):
+    """Claims this aggregator's reimbursements. Each aggregator claims its own, so there is no leader rotation."""
 
-    at_once = 32
+    max_concurrency = 32
 
     name: str = "payments"
     schedules: Schedules
     send: SendCall
-    owed: dict[Begun, OwedPayment] = field(default_factory=dict)
+    owed: dict[StartedExecution, PendingPayment] = field(default_factory=dict)
     _watched: tuple[EventSchedule, ...] = ()
-    _listed: asyncio.Event = field(default_factory=asyncio.Event)
+    _needs_refresh: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def unpaid(self, schedule: Address) -> int:
-        """How many of the latest starts the schedule has not paid for, or will never pay for."""
-        return sum(one.begun.schedule == schedule and not one.is_paid for one in self.owed.values())
+    def count_unpaid(self, schedule: Address) -> int:
+        """Count the recent starts that the schedule has not reimbursed."""
+        return sum(
+            payment.begun.schedule == schedule and not payment.is_paid for payment in self.owed.values()
+        )
 
-    def expect(self, schedule: Address, receipt: Receipt) -> None:
-        """The schedule owes for this start."""
-        for one in receipt.events:
-            if isinstance(one.event, WorkflowExecutionStarted):
-                begun = Begun(schedule, one.event.execution_id)
-                self.owed.setdefault(begun, OwedPayment(begun, Progress(self.now, PAYMENT)))
+    def record_start(self, schedule: Address, receipt: Receipt) -> None:
+        """Record that the schedule owes a reimbursement for the start in `receipt`."""
+        for logged in receipt.events:
+            if isinstance(logged.event, WorkflowExecutionStarted):
+                begun = StartedExecution(schedule, logged.event.execution_id)
+                self.owed.setdefault(begun, PendingPayment(begun, RetryState(self.now, PAYMENT_RETRY_POLICY)))
 
     def watch(self, schedules: Iterable[EventSchedule]) -> None:
-        """See what these owe now."""
+        """Set the schedules to watch, and trigger a refresh of their outstanding payments."""
         self._watched = tuple(schedules)
-        self._listed.set()
+        self._needs_refresh.set()
 
-    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """What was started, and paid for."""
+    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the background task that reads starts and payments from the chain."""
         return (self._follow(),)
 
     async def _follow(self) -> None:
         while True:
-            await self._listed.wait()
-            self._listed.clear()
+            await self._needs_refresh.wait()
+            self._needs_refresh.clear()
             if self._watched:
-                await self._look()
+                await self._refresh()
 
-    async def _look(self) -> None:
+    async def _refresh(self) -> None:
         try:
-            begun = dict.fromkeys(await self.schedules.begun(self._watched, self.turns.me))
+            begun = dict.fromkeys(await self.schedules.started_executions(self._watched, self.turns.me))
         except ChainError as error:
             log.debug("schedules are asked for payments later", reason=error.reason.code, detail=error.detail)
             return
-        kept = {one: owed for one, owed in self.owed.items() if not owed.progress.looks and one not in begun}
-        unpaid = (one for one in begun if not one.is_paid)
+        kept = {
+            started: owed
+            for started, owed in self.owed.items()
+            if not owed.progress.rechecks and started not in begun
+        }
+        unpaid = (started for started in begun if not started.is_paid)
         self.owed = kept | {
-            one: self.owed.get(one) or OwedPayment(one, Progress(self.now, PAYMENT)) for one in unpaid
+            started: self.owed.get(started)
+            or PendingPayment(started, RetryState(self.now, PAYMENT_RETRY_POLICY))
+            for started in unpaid
         }
         for owed in self.owed.values():
-            # A reorg may have taken a payment back: its event would be here otherwise.
+            # The payment has no `Paid` log, so a reorg may have removed it. Treat it as unpaid once its recheck is due.
             owed.is_paid = owed.is_paid and owed.progress.next_try > self.now
-        self.news.set()
+        self.wakeup.set()
 
-    def due(self) -> Iterable[OwedPayment]:
-        """All that is owed."""
+    def due(self) -> Iterable[PendingPayment]:
+        """Return all outstanding payments."""
         return self.owed.values()
 
-    async def do(self, one: OwedPayment) -> None:
-        """Call for the payment. Before there is a result, and where nothing is left, there is none to be had."""
-        ready = await self.schedules.prepare_payment(one.begun, self.turns.me)
+    async def do(self, payment: PendingPayment) -> None:
+        """Claim a payment. Retry later if the execution has no result yet or the schedule cannot pay."""
+        ready = await self.schedules.prepare_payment(payment.begun, self.turns.me)
         if isinstance(ready, NotStarted) and not ready.is_over:
-            one.progress.refused(self.now, ready.detail)
+            payment.progress.record_rejection(self.now, ready.detail)
             return
         if not isinstance(ready, NotStarted) and not self.stopping.is_set():
             await self.send(ready)
-            one.is_paid = True
-        one.progress.done(self.now)
+            payment.is_paid = True
+        payment.progress.mark_done(self.now)

@@ -1,8 +1,8 @@
-"""The chain's in-memory twin: an endpoint to a `Ledger`, tested by the same suite as the real client.
+"""In-memory fake of the chain client: an RPC endpoint for a `Ledger`, tested by the same suite as the real client.
 
-Several endpoints may share one ledger, each with its own faults: a `MemoryChain` that lags or fails simulates a node
-with a bad endpoint. The twin has no fee vault, so it takes no ether. Of other contracts' events (`logs_matching`) it
-has only those that a test has put into the ledger.
+Several endpoints can share one ledger, each with its own faults. A `MemoryChain` that lags or fails simulates a node
+with a bad endpoint. The fake has no fee vault, so the state machine accepts no ether. For third-party contracts,
+`logs_matching` returns only the events that a test added to the ledger.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
@@ -15,17 +15,17 @@ from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.storage_costs import USUAL_SLOT
+from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.calls import contract_accepts
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
-from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, Mined
+from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
-from hourglass.testing.fakes.chain.report_rules import REPORTS, answer_of
+from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart
-from hourglass.testing.fakes.chain.schedule_state import Events
+from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.workflow.abi_signatures import matches
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
@@ -53,124 +53,126 @@ START_BLOCK = BlockNumber(0)
 FINALITY_BLOCKS = 64
 """Two epochs, as on anvil."""
 
-Before = Callable[[str], Awaitable[None]]
-"""Called with the method's name before each request. It may raise ChainError, or wait, as endpoints do."""
+RequestHook = Callable[[str], Awaitable[None]]
+"""A fault-injection hook, called with the method name before each request. The hook may sleep or raise ChainError."""
 
 
-async def _at_once(_method: str) -> None:
-    """An endpoint without faults."""
+async def _no_faults(_method: str) -> None:
+    """Do nothing. This is the default request hook, for an endpoint without faults."""
 
 
 @dataclass(slots=True)
 class MemoryChain:
-    """One endpoint. `lag` hides this many of the newest blocks from its reads."""
+    """A fake RPC endpoint for a `Ledger`. `lag` is the number of latest blocks that the endpoint does not see yet."""
 
     ledger: Ledger
-    before: Before = _at_once
+    before: RequestHook = _no_faults
     lag: int = 0
 
     @property
     def chain_id(self) -> ChainId:
-        """The ledger's."""
+        """The ledger's chain ID."""
         return self.ledger.home.chain_id
 
     @property
     def state_machine(self) -> Address:
-        """The ledger's."""
+        """The address of the ledger's state machine."""
         return self.ledger.home.state_machine
 
     @property
     def heads(self) -> None:
-        """None: followers poll."""
+        """Always None: the fake has no new-head subscription, so followers poll."""
 
     # ── Blocks and events ─────────────────────────────────────────────────────────────────────────────
 
     async def head(self) -> Block:
-        """The newest visible block."""
+        """Return the latest block that this endpoint sees."""
         await self.before("head")
-        return self._seen.header
+        return self._visible_head.header
 
-    async def newest(self) -> Mined:
-        """The same block with the contracts' state, for the twins of other contracts."""
+    async def newest(self) -> MinedBlock:
+        """Return the visible head block together with the contract state, for use by the other contract fakes."""
         mined = self.ledger.mined((await self.head()).number)
         assert mined is not None
         return mined
 
     async def check_id(self) -> None:
-        """The ledger is one chain."""
+        """Do nothing, since the fake's chain ID cannot mismatch."""
 
     def clock(self) -> float:
-        """The newest block's time: it only advances with the ledger."""
+        """Return the head block's timestamp. The fake's clock advances only when a block is mined."""
         return float(self.ledger.head.timestamp)
 
     async def check_lag(self, newest: Block, now: float) -> None:
-        """The ledger's clock is not this machine's."""
+        """Do nothing, since the ledger's clock is unrelated to wall-clock time."""
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """None if the block is not visible."""
+        """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")
-        return next((one.header for one in self._visible(number, number)), None)
+        return next((block.header for block in self._visible_blocks(number, number)), None)
 
     async def finalized(self) -> BlockNumber:
         """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
         await self.before("finalized")
-        return BlockNumber(max(0, self._seen.header.number - FINALITY_BLOCKS))
+        return BlockNumber(max(0, self._visible_head.header.number - FINALITY_BLOCKS))
 
     async def start_block(self) -> BlockNumber:
-        """Genesis: the contracts exist from the start."""
+        """Return block 0, since the fake's contracts exist from genesis."""
         await self.before("start_block")
         return START_BLOCK
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
-        """The visible events of these blocks."""
+        """Return the state machine's events in an inclusive block range."""
         await self.before("events")
-        return tuple(event for block in self._visible(first, last) for event in block.events)
+        return tuple(event for block in self._visible_blocks(first, last) for event in block.events)
 
     async def events_about(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
-        """The events about one execution."""
+        """Return one execution's events in an inclusive block range."""
         events = await self.events(first, last)
-        return tuple(one for one in events if getattr(one.event, "execution_id", None) == execution_id)
+        return tuple(
+            logged for logged in events if getattr(logged.event, "execution_id", None) == execution_id
+        )
 
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
-        """The events of exactly this block. Raises ChainError if it is not visible."""
+        """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.before("events_of")
-        return self._require(block).events
+        return self._require_block(block).events
 
     # ── The contracts ─────────────────────────────────────────────────────────────────────────────────
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:
-        """None for an unknown id."""
+        """Return a registered workflow, or None if the ID is unknown."""
         await self.before("workflow")
-        return self._seen.state.workflows.get(workflow_id)
+        return self._visible_head.state.workflows.get(workflow_id)
 
     async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
-        """The newest version."""
+        """Return the latest version of a creator's workflow, or None if there is none."""
         await self.before("latest_workflow")
         versions = [
             workflow
-            for workflow in self._seen.state.workflows.values()
+            for workflow in self._visible_head.state.workflows.values()
             if (workflow.creator, workflow.definition.name) == (creator, name)
         ]
         return max(versions, key=lambda workflow: workflow.version, default=None)
 
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
-        """The phases that the creator named; the twin always has the function."""
+        """Return the phases for which the creator chose to store only result hashes."""
         await self.before("hash_only_phases")
-        return self._seen.state.hash_only.get(workflow_id, frozenset())
+        return self._visible_head.state.hash_only.get(workflow_id, frozenset())
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
-        """None for an unknown id."""
+        """Return an execution's state, or None if the ID is unknown."""
         await self.before("execution")
-        seen = self._seen
-        found = seen.state.executions.get(execution_id)
+        mined_block = self._visible_head
+        found = mined_block.state.executions.get(execution_id)
         if found is None:
             return None
-        span = seen.state.spans[execution_id]
-        phases = len(seen.state.workflows[found.workflow_id].definition.phases)
+        span = mined_block.state.execution_periods[execution_id]
+        phases = len(mined_block.state.workflows[found.workflow_id].definition.phases)
         return ExecutionView(
-            as_of=seen.header.timestamp,
+            as_of=mined_block.header.timestamp,
             execution_id=execution_id,
             workflow_id=found.workflow_id,
             initiator=found.initiator,
@@ -183,16 +185,16 @@ class MemoryChain:
         )
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
-        """None for an unknown execution or phase."""
+        """Return a phase's state, or None if the execution or the phase is unknown."""
         await self.before("phase")
-        seen = self._seen
-        execution = seen.state.executions.get(execution_id)
+        mined_block = self._visible_head
+        execution = mined_block.state.executions.get(execution_id)
         if execution is None:
             return None
-        workflow = seen.state.workflows[execution.workflow_id]
+        workflow = mined_block.state.workflows[execution.workflow_id]
         if not 0 <= phase_index < len(workflow.definition.phases):
             return None
-        return _view(seen, execution, workflow, phase_index)
+        return _phase_view(mined_block, execution, workflow, phase_index)
 
     async def phases_after(
         self,
@@ -201,25 +203,34 @@ class MemoryChain:
         indices: Sequence[PhaseIndex],
         before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
-        """These phases as they would stand after the results."""
+        """Simulate submitting the certified results, and return the phases' states.
+
+        The phases in `before` are read before the simulation, and those in `indices` after. Returns None without batch
+        support.
+        """
         await self.before("phases_after")
-        if not self.ledger.takes_batches:
+        if not self.ledger.supports_batches:
             return None
-        after = self.ledger.after(execution_id, certified, self._seen)
+        after = self.ledger.after(execution_id, certified, self._visible_head)
         execution = after.state.executions.get(execution_id)
         if execution is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         workflow = after.state.workflows[execution.workflow_id]
         if any(index >= len(workflow.definition.phases) for index in (*before, *indices)):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        seen = self._seen
+        mined_block = self._visible_head
         return (
-            *(_view(seen, seen.state.executions[execution_id], workflow, index) for index in before),
-            *(_view(after, execution, workflow, index) for index in indices),
+            *(
+                _phase_view(mined_block, mined_block.state.executions[execution_id], workflow, index)
+                for index in before
+            ),
+            *(_phase_view(after, execution, workflow, index) for index in indices),
         )
 
     def beside(self, state_machine: Address) -> "MemoryChain":
-        """Raises ChainError(CONTRACT_MISSING) for any address but its own: the ledger has one state machine."""
+        """Return this endpoint. Raises ChainError(CONTRACT_MISSING) for any address but the ledger's only state
+        machine.
+        """
         if state_machine != self.state_machine:
             raise ChainError(Reason.CONTRACT_MISSING, f"There is no state machine at {state_machine}.")
         return self
@@ -229,16 +240,16 @@ class MemoryChain:
     ) -> tuple[ChainLog, ...]:
         """Events of the state machine and of `Deliveries`, and those of other contracts that a test added."""
         await self.before("logs_matching")
-        logs = (log for block in self._visible(first, last) for log in self._logs_of(block, emitter))
+        logs = (log for block in self._visible_blocks(first, last) for log in self._logs_of(block, emitter))
         return tuple(log for log in logs if matches(log.topics, topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
-        """All logs of a visible transaction, in order. A log that a test added has a transaction without a receipt."""
+        """Return a transaction's logs in order. Logs that a test injected have a transaction hash but no receipt."""
         await self.before("logs_of")
         receipt = self.ledger.receipt(tx_hash)
         first, last = (0, self.ledger.head.number) if receipt is None else (receipt.block, receipt.block)
         logs: list[ChainLog] = []
-        for block in self._visible(first, last):
+        for block in self._visible_blocks(first, last):
             logs += [raw_log(self.state_machine, event) for event in block.events if event.tx_hash == tx_hash]
             logs += [
                 raw_delivery_log(DELIVERIES, event) for event in block.deliveries if event.tx_hash == tx_hash
@@ -248,14 +259,14 @@ class MemoryChain:
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Like `call_at`, at the visible head."""
-        return await self.call_at(to, data, self._seen.header)
+        return await self.call_at(to, data, self._visible_head.header)
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
-        """What `Reports` says as of the block; of any other contract the answer that the test set, at every block."""
+        """Call a contract at a block. `Reports` uses that block's state, while mock contracts ignore the block."""
         await self.before("call_at")
-        mined = self._require(block)
+        mined = self._require_block(block)
         if to == REPORTS and self.ledger.remote_consumers:
-            return answer_of(mined.state, self.ledger.remote_consumers, data)
+            return call_report_of(mined.state, self.ledger.remote_consumers, data)
         contract = self.ledger.contracts.get(to)
         try:
             return b"" if contract is None else contract.call(data)
@@ -265,35 +276,39 @@ class MemoryChain:
     async def accepts_approval(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
-        """The answer of the contract that the test set, at every block."""
+        """Return True if the account's mock contract accepts the signature (ERC-1271)."""
         await self.before("accepts_approval")
-        self._require(block or self._seen.header)
+        self._require_block(block or self._visible_head.header)
         return contract_accepts(self.ledger.contracts.get(account), digest, signature)
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
-        """None if it is not a schedule for events."""
+        """Return the block from which an event schedule watches events, or None if the account is no event schedule."""
         await self.before("schedule_since")
-        schedule = self._require(block).state.schedules.get(account)
-        return schedule.kind.since if schedule is not None and isinstance(schedule.kind, Events) else None
+        schedule = self._require_block(block).state.schedules.get(account)
+        return (
+            schedule.kind.since
+            if schedule is not None and isinstance(schedule.kind, EventScheduleState)
+            else None
+        )
 
     async def balance_at(self, account: Address, block: Block) -> int:
-        """The balance that the test set for the contract; otherwise as `balance`."""
+        """Return a mock contract's configured balance, or the ledger's default balance for other accounts."""
         await self.before("balance_at")
-        self._require(block)
+        self._require_block(block)
         contract = self.ledger.contracts.get(account)
         return self.ledger.balance_wei if contract is None else contract.balance
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the contract lists."""
+        """Return the aggregators on the state machine's allowlist."""
         await self.before("aggregators")
-        return self._seen.state.aggregators
+        return self._visible_head.state.aggregators
 
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> AnyTable:
-        """Raises ChainError(TABLE_UNAVAILABLE) if there is none."""
+        """Return the operator table at a reference timestamp. Raises ChainError(TABLE_UNAVAILABLE) if there is none."""
         await self.before("operator_table")
-        table = self._seen.state.table(operator_set, reference_timestamp)
+        table = self._visible_head.state.table(operator_set, reference_timestamp)
         if table is None:
             raise ChainError(
                 Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {reference_timestamp}."
@@ -303,81 +318,94 @@ class MemoryChain:
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
-        """Nobody: the twin's verifier has every operator proven each time."""
+        """Return an empty set: the fake verifier caches no operators, so every non-signer needs a proof."""
         return frozenset()
 
     # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
 
     async def balance(self, account: Address) -> int:
-        """A schedule's own balance; one common value for all other accounts."""
+        """Return a schedule's deposit, or the ledger's default balance for any other account."""
         await self.before("balance")
-        schedule = self._seen.state.schedules.get(account)
+        schedule = self._visible_head.state.schedules.get(account)
         return self.ledger.balance_wei if schedule is None else schedule.balance_wei
 
     async def next_nonce(self, address: Address) -> int:
-        """The nonce after the pool's transactions, as in the pending state."""
+        """Return the account's next nonce, counting transactions in the mempool."""
         await self.before("next_nonce")
         return self.ledger.next_nonce(address)
 
     async def mined_nonce(self, address: Address) -> int:
-        """The nonce as of the newest visible block."""
+        """Return the account's nonce at the visible head block."""
         await self.before("mined_nonce")
-        return self._seen.nonces.get(address, 0)
+        return self._visible_head.nonces.get(address, 0)
 
     async def new_slot_gas(self) -> int:
-        """The price on chains that charge storage like execution."""
-        return USUAL_SLOT
+        """Return the gas cost of a new storage slot on a chain with standard storage pricing."""
+        return STANDARD_SLOT_GAS
 
     async def fees(self) -> FeeQuote:
-        """The ledger's present fees."""
+        """Return the ledger's base fee and a fixed priority fee."""
         await self.before("fees")
         return FeeQuote(self.ledger.base_fee_wei, PRIORITY_FEE_WEI)
 
     async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
-        """Raises RevertedError if the call would revert at the head, or after the pool's transactions."""
+        """Simulate the call and return a fixed gas estimate. Raises RevertedError if the call would revert.
+
+        With `after_pool`, the simulation runs after the mempool's transactions.
+        """
         await self.before("estimate_gas")
-        self.ledger.simulate(call, sender, self._seen, after_pool)
+        self.ledger.simulate(call, sender, self._visible_head, after_pool)
         return GAS_USED
 
     async def batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
-        """The calls that would succeed together, after the pool's transactions if any is contested."""
+        """Return a batch of the calls that would succeed, or None if there are fewer than two or batches are
+        unsupported.
+
+        If any call is contested, the simulation runs after the mempool's transactions.
+        """
         await self.before("batch")
-        if not self.ledger.takes_batches:
+        if not self.ledger.supports_batches:
             return None
-        wanted = Batch(tuple(calls), (GAS_USED,) * len(calls), GAS_USED)
+        candidate = Batch(tuple(calls), (GAS_USED,) * len(calls), GAS_USED)
         after_pool = any(call.is_contested for call in calls)
-        refused = {one.index for one in self.ledger.simulate(wanted, sender, self._seen, after_pool)}
-        taken = tuple(call for index, call in enumerate(calls) if index not in refused)
-        return Batch(taken, (GAS_USED,) * len(taken), GAS_USED) if len(taken) > 1 else None
+        reverted_indices = {
+            reverted_call.index
+            for reverted_call in self.ledger.simulate(candidate, sender, self._visible_head, after_pool)
+        }
+        accepted = tuple(call for index, call in enumerate(calls) if index not in reverted_indices)
+        return Batch(accepted, (GAS_USED,) * len(accepted), GAS_USED) if len(accepted) > 1 else None
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
-        """Put the transaction into the pool."""
+        """Submit a transaction to the mempool and return its hash."""
         await self.before("send")
         return self.ledger.submit(call, plan, account)
 
     async def receipt(self, tx_hash: TxHash) -> Receipt | None:
-        """None until a visible block contains it."""
+        """Return a transaction's receipt, or None until the transaction is in a visible block."""
         await self.before("receipt")
         found = self.ledger.receipt(tx_hash)
-        return found if found is not None and found.block <= self._seen.header.number else None
+        return found if found is not None and found.block <= self._visible_head.header.number else None
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
-        """A transaction's calldata; None until a visible block contains it."""
+        """Return a transaction's calldata, or None until the transaction is in a visible block."""
         found = await self.receipt(tx_hash)
         block = None if found is None else self.ledger.mined(found.block)
         sent = () if block is None else block.transactions
         machine = load_contract("WorkflowStateMachine")
-        return next((calldata(machine, one.call) for one in sent if one.tx_hash == tx_hash), None)
+        return next(
+            (calldata(machine, transaction.call) for transaction in sent if transaction.tx_hash == tx_hash),
+            None,
+        )
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _require(self, block: Block) -> Mined:
-        found = next(self._visible(block.number, block.number), None)
+    def _require_block(self, block: Block) -> MinedBlock:
+        found = next(self._visible_blocks(block.number, block.number), None)
         if found is None or found.header.hash != block.hash:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"No block 0x{block.hash.hex()}.")
         return found
 
-    def _logs_of(self, block: Mined, emitter: Address) -> list[ChainLog]:
+    def _logs_of(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
         if emitter == self.state_machine:
             return [raw_log(emitter, logged) for logged in block.events]
         if emitter == DELIVERIES:
@@ -385,50 +413,50 @@ class MemoryChain:
         return [log for log in block.logs if log.emitter == emitter]
 
     @property
-    def _seen(self) -> Mined:
+    def _visible_head(self) -> MinedBlock:
         mined = self.ledger.mined(max(0, self.ledger.head.number - self.lag))
         assert mined is not None
         return mined
 
-    def _visible(self, first: int, last: int) -> Iterator[Mined]:
-        """The blocks of this range that the endpoint shows."""
-        numbers = range(first, min(last, self._seen.header.number) + 1)
+    def _visible_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
+        """Return the blocks in an inclusive range that this endpoint sees."""
+        numbers = range(first, min(last, self._visible_head.header.number) + 1)
         return filter(None, map(self.ledger.mined, numbers))
 
 
-def _view(
-    seen: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
+def _phase_view(
+    mined_block: MinedBlock, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
 ) -> PhaseView:
-    """`getPhase`: zeros for everything that has not happened."""
+    """Build the result of the contract's `getPhase`. Fields that are not set yet are zero."""
     definition, phase = workflow.definition.phases[index], execution.phase(index)
     started, completed = phase.started, phase.completed
-    opening = seen.state.openings.get(
+    opening = mined_block.state.attempt_starts.get(
         (execution.execution_id, index), AttemptStart(ChainTime(0), BlockNumber(0))
     )
     attempt = started.attempt if started else 0
     if phase.status is PhaseStatus.FAILED or (phase.status is PhaseStatus.SKIPPED and started is None):
         attempt += 1
-    hash_only = index in seen.state.hash_only.get(workflow.workflow_id, ())
+    hash_only = index in mined_block.state.hash_only.get(workflow.workflow_id, ())
     stored = completed is not None and len(completed.result) <= (
         WORD_BYTES if hash_only else MAX_STORED_RESULT_BYTES
     )
     return PhaseView(
-        as_of=seen.header.timestamp,
+        as_of=mined_block.header.timestamp,
         execution_status=execution.status,
         workflow_id=execution.workflow_id,
         definition_hash=workflow.definition_hash,
         phase_type=definition.phase_type,
-        status=status_at(phase, seen.header.timestamp),
+        status=status_at(phase, mined_block.header.timestamp),
         attempt=Attempt(attempt),
         operator_set=workflow.operator_set(index),
         consensus_threshold=definition.consensus_threshold,
         reference_timestamp=started.reference_timestamp if started else ReferenceTimestamp(0),
         started_at=opening.at,
         deadline=started.deadline if started else ChainTime(0),
-        block=seen.header.number,
+        block=mined_block.header.number,
         started_block=opening.block,
         inputs_hash=started.inputs_hash if started else InputsHash(bytes(WORD_BYTES)),
         result=completed.result if completed and stored else b"",
         result_hash=keccak(completed.result) if completed else bytes(WORD_BYTES),
-        aggregators=seen.state.aggregators,
+        aggregators=mined_block.state.aggregators,
     )

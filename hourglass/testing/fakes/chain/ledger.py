@@ -1,6 +1,7 @@
-"""The chain behind the in-memory endpoints: blocks, a pool of transactions, and time that moves only on request.
+"""The blockchain behind the fake endpoints: blocks, a mempool and a manually advanced clock.
 
-No event loop, no clock, no randomness: the ledger's owner mines, advances time and triggers reorgs.
+The ledger is deterministic and uses no event loop or wall clock. The caller mines blocks, advances time and triggers
+reorgs.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,11 +30,11 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, LoggedDeliveryEvent
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.calls import Performance
+from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
 from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
-from hourglass.testing.fakes.chain.task_rules import TaskTerms, created
+from hourglass.testing.fakes.chain.task_rules import TaskTerms, apply_create_task
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -51,15 +52,16 @@ GENESIS_TIME = ChainTime(1_700_000_000)
 BLOCK_TIME_S = 1
 """The default time between two blocks: timestamps strictly rise."""
 GAS_USED = 250_000
-"""Every transaction uses this much: the twin does not model gas."""
+"""The gas that every transaction uses, since the fake does not meter gas."""
 BASE_FEE_WEI = 10**9
 ENOUGH_GAS, ENOUGH_FEE_WEI = 1_000_000, 1_000 * BASE_FEE_WEI
 REPLACEMENT_PERCENT = 110
-"""What a replacement with the same nonce must offer, as nodes demand."""
+"""The minimum fee of a replacement transaction, as a percentage of the original's fee. Real nodes have the same rule.
+"""
 
 TWO_THIRDS = BasisPoints(6_667)
 ECDSA_DOMAIN_SEPARATOR = ecdsa_domain_separator(Address(b"\xec" * 20))
-"""For the verifier of ECDSA operator sets, at an address that nothing else uses here."""
+"""The EIP-712 domain separator of the fake ECDSA verifier, whose address is otherwise unused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +75,8 @@ class PooledTransaction:
 
 
 @dataclass(frozen=True, slots=True)
-class Mined:
-    """One block with its effects."""
+class MinedBlock:
+    """A mined block with its transactions, events and resulting contract state."""
 
     header: Block
     state: ContractState
@@ -90,57 +92,57 @@ class Mined:
 
 @dataclass(slots=True)
 class Ledger:
-    """One chain with one state machine and its operator table. The admin has every role, as after `initialize`.
+    """A fake chain with one state machine and its operator tables. The admin has every role, as after `initialize`.
 
-    With `auto_mine` every transaction is mined as it arrives, as anvil does.
+    With `auto_mine`, each transaction is mined on arrival, as on anvil.
     """
 
     home: MachineSettings
     aggregators: tuple[Address, ...]
     auto_mine: bool = True
-    takes_batches: bool = True
+    supports_batches: bool = True
     """False simulates a state machine of an older release, without `batch`."""
     drop_transactions: bool = False
-    """Accept transactions and drop them, as a full pool does."""
+    """Whether to accept transactions and then silently drop them, as a full mempool does."""
     base_fee_wei: int = BASE_FEE_WEI
     balance_wei: int = 10_000 * 10**18
-    """Every account's balance: gas is free here."""
+    """The balance reported for every account. Gas is never deducted."""
     genesis_time: ChainTime = GENESIS_TIME
     trigger_sources: tuple[Address, ...] = ()
-    """Accounts that may open gates in every workflow, beside the admin."""
+    """The accounts, in addition to the admin, that may trigger conditional phases of any workflow."""
     code: dict[Address, MemoryConsumer] = field(default_factory=dict)
     """Consumer contracts by address. They may be added, removed and changed at any time."""
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
-    """Other contracts, which can be read."""
+    """Read-only mock contracts, by address."""
     remote_consumers: RemoteConsumers = field(default_factory=dict)
-    """Contracts on other chains that act on results."""
+    """The consumer contracts registered on destination chains."""
     emitters: dict[Address, bytes] = field(default_factory=dict)
-    """Contracts that log each word that they are called with, and the topic of that event."""
-    _blocks: list[Mined] = field(default_factory=list)
+    """Event topics of mock emitter contracts, by address. An emitter logs one event per 32-byte word of calldata."""
+    _blocks: list[MinedBlock] = field(default_factory=list)
     _pool: list[PooledTransaction] = field(default_factory=list)
     _receipts: dict[TxHash, Receipt] = field(default_factory=dict)
-    _taken: int = 0
+    _submitted_count: int = 0
     _forks: int = 0
 
     def __post_init__(self) -> None:
         admins = frozenset({self.home.admin})
         state = ContractState(self.aggregators, admins, admins, admins | set(self.trigger_sources))
         genesis = Block(BlockNumber(0), self._hash(b"", 0), bytes(WORD_BYTES), self.genesis_time)
-        self._blocks.append(Mined(genesis, state, {}))
+        self._blocks.append(MinedBlock(genesis, state, {}))
 
-    # ── What stands ───────────────────────────────────────────────────────────────────────────────────
+    # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
     @property
-    def newest(self) -> Mined:
-        """The newest block."""
+    def newest(self) -> MinedBlock:
+        """The head block, with its contract state."""
         return self._blocks[-1]
 
     @property
     def head(self) -> Block:
-        """The newest block's header."""
+        """The header of the head block."""
         return self.newest.header
 
-    def mined(self, number: int) -> Mined | None:
+    def mined(self, number: int) -> MinedBlock | None:
         """The block of this number; None if there is none."""
         return self._blocks[number] if 0 <= number < len(self._blocks) else None
 
@@ -149,28 +151,30 @@ class Ledger:
         return self._receipts.get(tx_hash)
 
     def next_nonce(self, address: Address) -> int:
-        """The nonce after the last transaction that is mined, or pending without a gap."""
+        """Return the account's next nonce, counting mempool transactions up to the first nonce gap."""
         nonce = self.newest.nonces.get(address, 0)
-        waiting = {one.plan.nonce for one in self._pool if one.sender == address}
+        waiting = {transaction.plan.nonce for transaction in self._pool if transaction.sender == address}
         while nonce in waiting:
             nonce += 1
         return nonce
 
-    # ── What happens ──────────────────────────────────────────────────────────────────────────────────
+    # ── State changes ─────────────────────────────────────────────────────────────────────────────────
 
     def send(self, call: Call, account: SigningAccount, ahead: int = 0) -> TxHash:
-        """Submit the account's next transaction, with gas and a fee that suffice. `ahead`: nonces to leave free."""
+        """Submit the account's next transaction with sufficient gas and fees, skipping `ahead` nonces."""
         nonce = self.next_nonce(account.address) + ahead
         return self.submit(call, TransactionPlan(nonce, ENOUGH_GAS, ENOUGH_FEE_WEI, BASE_FEE_WEI), account)
 
     def submit(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Accept a transaction. Raises ChainError(NONCE_USED | FEE_TOO_LOW | REPLACEMENT_UNDERPRICED) as nodes do."""
         if plan.nonce < self.newest.nonces.get(account.address, 0):
-            raise ChainError(Reason.NONCE_USED, f"It is {plan.nonce}.")
+            raise ChainError(Reason.NONCE_USED, f"The transaction's nonce is {plan.nonce}.")
         if plan.max_fee_per_gas_wei < self.base_fee_wei:
-            raise ChainError(Reason.FEE_TOO_LOW, "Its fee is below the base fee.")
-        self._taken += 1
-        tx_hash = TxHash(keccak(b"transaction" + account.address + self._taken.to_bytes(WORD_BYTES, "big")))
+            raise ChainError(Reason.FEE_TOO_LOW, "The transaction's maximum fee is below the base fee.")
+        self._submitted_count += 1
+        tx_hash = TxHash(
+            keccak(b"transaction" + account.address + self._submitted_count.to_bytes(WORD_BYTES, "big"))
+        )
         if self.drop_transactions:
             return tx_hash
         self._replace(account.address, plan)
@@ -180,7 +184,7 @@ class Ledger:
         return tx_hash
 
     def _replace(self, sender: Address, plan: TransactionPlan) -> None:
-        """Remove a transaction with the same nonce if this one offers enough."""
+        """Evict a mempool transaction with the same nonce. Raises ChainError if the replacement is underpriced."""
         for waiting in list(self._pool):
             if (waiting.sender, waiting.plan.nonce) != (sender, plan.nonce):
                 continue
@@ -189,55 +193,60 @@ class Ledger:
             self._pool.remove(waiting)
 
     def mine(self, after_s: int = BLOCK_TIME_S) -> Block:
-        """Mine a block this many seconds after the newest, with all executable transactions of the pool."""
+        """Mine a block `after_s` seconds after the head, including all executable mempool transactions."""
         if after_s < 1:
             raise ValueError("a block's timestamp must be later than its parent's")
         parent = self.newest
         number, time = BlockNumber(parent.header.number + 1), ChainTime(parent.header.timestamp + after_s)
-        taken = self._ready()
-        parts = parent.header.hash + b"".join(one.tx_hash for one in taken)
+        included = self._executable_transactions()
+        parts = parent.header.hash + b"".join(transaction.tx_hash for transaction in included)
         header = Block(number, self._hash(parts, time), parent.header.hash, time)
         state, nonces = parent.state, dict(parent.nonces)
         events: list[LoggedEvent] = []
         deliveries: list[LoggedDeliveryEvent] = []
         logs: list[ChainLog] = []
         receipts: list[Receipt] = []
-        for one in taken:
-            self._pool.remove(one)
-            nonces[one.sender] = one.plan.nonce + 1
-            performance, succeeded = self._perform(one, header, state)
-            state, place = performance.state, (header.number, header.hash)
-            own: list[LoggedEvent] = []
-            for index, event in enumerate(performance.events, len(events) + len(deliveries) + len(logs)):
+        for transaction in included:
+            self._pool.remove(transaction)
+            nonces[transaction.sender] = transaction.plan.nonce + 1
+            executor, succeeded = self._perform(transaction, header, state)
+            state, block_ref = executor.state, (header.number, header.hash)
+            machine_events: list[LoggedEvent] = []
+            for index, event in enumerate(executor.events, len(events) + len(deliveries) + len(logs)):
                 if isinstance(event, ConsumerSet | Delivered):
-                    deliveries.append(LoggedDeliveryEvent(*place, index, one.tx_hash, event))
+                    deliveries.append(LoggedDeliveryEvent(*block_ref, index, transaction.tx_hash, event))
                 elif isinstance(event, ChainLog):
-                    logs.append(replace(event, tx_hash=one.tx_hash, log_index=index))
+                    logs.append(replace(event, tx_hash=transaction.tx_hash, log_index=index))
                 else:
-                    own.append(LoggedEvent(*place, index, one.tx_hash, event))
-            events += own
-            logs += self._emitted(one, header)
-            cost, reverted = (GAS_USED, self._price_of(one.plan)), tuple(performance.reverted)
-            receipt = Receipt(one.tx_hash, number, succeeded, *cost, tuple(own), reverted=reverted)
+                    machine_events.append(LoggedEvent(*block_ref, index, transaction.tx_hash, event))
+            events += machine_events
+            logs += self._emitter_logs(transaction, header)
+            cost, reverted = (GAS_USED, self._effective_gas_price(transaction.plan)), tuple(executor.reverted)
+            receipt = Receipt(
+                transaction.tx_hash, number, succeeded, *cost, tuple(machine_events), reverted=reverted
+            )
             receipts.append(receipt)
-            self._receipts[one.tx_hash] = receipt
-        mined = Mined(
-            header, state, nonces, taken, tuple(events), tuple(receipts), tuple(logs), tuple(deliveries)
+            self._receipts[transaction.tx_hash] = receipt
+        mined = MinedBlock(
+            header, state, nonces, included, tuple(events), tuple(receipts), tuple(logs), tuple(deliveries)
         )
         self._blocks.append(mined)
         return header
 
     def advance(self, seconds: int) -> Block:
-        """Advance the chain's time by mining one block this much later."""
+        """Advance chain time by the given number of seconds, by mining one block."""
         return self.mine(seconds)
 
     def simulate(
-        self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
+        self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """The reverted calls of a batch. Raises RevertedError if the call would revert at the end of this block; at
-        the head, optionally after the pool's transactions."""
-        state = self._pending() if after_pool and at is self.newest else at.state
-        performance = Performance(
+        """Simulate a call on the state of block `at`, and return the sub-calls that revert if the call is a batch.
+
+        If `after_pool` is set and `at` is the head, mempool transactions are applied first. Raises RevertedError if the
+        call itself would revert.
+        """
+        state = self._pending_state() if after_pool and at is self.newest else at.state
+        executor = CallExecutor(
             self.home,
             state,
             at.header,
@@ -246,22 +255,28 @@ class Ledger:
             gas_price_wei=gas_price_wei,
             contracts=self.contracts,
         )
-        performance.perform(call)
-        return tuple(performance.reverted)
+        executor.perform(call)
+        return tuple(executor.reverted)
 
-    def after(self, which: ExecutionId, certified: Sequence[PhaseCertificate], at: Mined) -> Mined:
-        """The block as if these results had been submitted in it. Those that it refuses are left out."""
+    def after(
+        self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: MinedBlock
+    ) -> MinedBlock:
+        """Return block `at` as if the certified results had been submitted in it. Results that would revert are
+        skipped.
+        """
         state = at.state
-        for one in certified:
+        for submission in certified:
             with suppress(RevertedError, ValueError, LookupError):
-                workflow = state.workflows[state.executions[which].workflow_id]
-                table = state.table(workflow.operator_set(one.phase_index), one.claim.reference_timestamp)
+                workflow = state.workflows[state.executions[execution_id].workflow_id]
+                table = state.table(
+                    workflow.operator_set(submission.phase_index), submission.claim.reference_timestamp
+                )
                 if table is None:
                     continue
-                certificate = decode_certificate(table, one.certificate)
-                performance = Performance(self.home, state, at.header, self.home.admin, code=self.code)
-                performance.perform(SubmitPhaseResult(which, *one[:3], certificate))
-                state = performance.state
+                certificate = decode_certificate(table, submission.certificate)
+                executor = CallExecutor(self.home, state, at.header, self.home.admin, code=self.code)
+                executor.perform(SubmitPhaseResult(execution_id, *submission[:3], certificate))
+                state = executor.state
         return replace(at, state=state)
 
     def publish_table(
@@ -271,13 +286,19 @@ class Ledger:
         max_staleness_s: int = 0,
         after_s: int = BLOCK_TIME_S,
     ) -> ReferenceTimestamp:
-        """Publish a new table of the set in a new block. Its curve follows from the members' keys.
+        """Publish a new operator table in a new block. The operators' key type determines the curve.
 
         Raises ValueError for an invalid table.
         """
         now = ReferenceTimestamp(self.head.timestamp + after_s)
-        on_bn254 = tuple(one for one in operators if isinstance(one, Operator) and any(one.weights))
-        on_ecdsa = tuple(one for one in operators if isinstance(one, EcdsaOperator) and any(one.weights))
+        on_bn254 = tuple(
+            operator for operator in operators if isinstance(operator, Operator) and any(operator.weights)
+        )
+        on_ecdsa = tuple(
+            operator
+            for operator in operators
+            if isinstance(operator, EcdsaOperator) and any(operator.weights)
+        )
         table: AnyTable
         if on_ecdsa:
             table = EcdsaOperatorTable(operator_set, now, max_staleness_s, on_ecdsa, ECDSA_DOMAIN_SEPARATOR)
@@ -296,27 +317,26 @@ class Ledger:
         sla_s: int = 120,
         threshold: BasisPoints | None = TWO_THIRDS,
     ) -> TaskHash:
-        """Create a plain task in the twin's mailbox, in a new block; returns its hash. Raises RevertedError if the
-        mailbox refuses."""
+        """Create a TaskMailbox task in a new block and return its hash. Raises RevertedError if the mailbox reverts."""
         self.mine()
         terms = TaskTerms(operator_set, payload, sla_s, threshold)
-        state, task_hash = created(self.newest.state, self.home, self.head, terms)
+        state, task_hash = apply_create_task(self.newest.state, self.home, self.head, terms)
         self._blocks[-1] = replace(self.newest, state=state)
-        # A task takes no result in its own block, and here only transactions produce blocks.
+        # The mailbox rejects a result in the task's creation block, and the fake mines no blocks by itself.
         self.mine()
         return task_hash
 
     def log(self, emitter: Address, topics: Sequence[bytes], data: bytes = b"") -> None:
-        """Add another contract's event, in a new block."""
+        """Emit an event of a third-party contract in a new block."""
         self.mine()
         log = ChainLog(self.head.number, emitter, tuple(topics), data, TxHash(keccak(self.head.hash)))
         self._blocks[-1] = replace(self.newest, logs=(*self.newest.logs, log))
 
     def reorg(self, depth: int, keep_transactions: bool = False, grow: int = 0) -> None:
-        """Replace the newest `depth` blocks by as many empty ones, and add `grow` more.
+        """Replace the latest `depth` blocks with new blocks, then mine `grow` additional blocks.
 
-        With `keep_transactions` the removed transactions return to the pool, and are mined with the first new block;
-        otherwise they are lost.
+        With `keep_transactions`, the removed transactions return to the mempool and are mined in the first new block.
+        Otherwise they are dropped.
         """
         if not 1 <= depth < len(self._blocks):
             raise ValueError(f"the chain has fewer than {depth} blocks to replace")
@@ -324,70 +344,73 @@ class Ledger:
         del self._blocks[-depth:]
         self._forks += 1
         for block in removed:
-            for one in block.transactions:
-                del self._receipts[one.tx_hash]
+            for transaction in block.transactions:
+                del self._receipts[transaction.tx_hash]
                 if keep_transactions:
-                    self._pool.append(one)
+                    self._pool.append(transaction)
         for _ in range(depth + grow):
             self.mine()
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _ready(self) -> tuple[PooledTransaction, ...]:
+    def _executable_transactions(self) -> tuple[PooledTransaction, ...]:
         """The executable transactions: each account's in the order of their nonces, without gaps."""
         nonces = dict(self.newest.nonces)
         ready: list[PooledTransaction] = []
-        for one in sorted(self._pool, key=lambda waiting: waiting.plan.nonce):
-            if one.plan.nonce == nonces.get(one.sender, 0):
-                nonces[one.sender] = one.plan.nonce + 1
-                ready.append(one)
+        for transaction in sorted(self._pool, key=lambda waiting: waiting.plan.nonce):
+            if transaction.plan.nonce == nonces.get(transaction.sender, 0):
+                nonces[transaction.sender] = transaction.plan.nonce + 1
+                ready.append(transaction)
         return tuple(ready)
 
-    def _pending(self) -> ContractState:
-        """The state once the pool is mined."""
+    def _pending_state(self) -> ContractState:
+        """Return the contract state after applying the executable mempool transactions."""
         state = self.newest.state
-        for one in self._ready():
-            performance, _ = self._perform(one, self.head, state)
-            state = performance.state
+        for transaction in self._executable_transactions():
+            executor, _ = self._perform(transaction, self.head, state)
+            state = executor.state
         return state
 
     def _perform(
-        self, one: PooledTransaction, header: Block, state: ContractState
-    ) -> tuple[Performance, bool]:
-        """The changes of a transaction, and whether it succeeded."""
-        begun = partial(
-            Performance,
+        self, transaction: PooledTransaction, header: Block, state: ContractState
+    ) -> tuple[CallExecutor, bool]:
+        """Execute a transaction, and return its changes and whether it succeeded."""
+        new_executor = partial(
+            CallExecutor,
             self.home,
             state,
             header,
-            one.sender,
-            gas=one.plan.gas_limit,
+            transaction.sender,
+            gas=transaction.plan.gas_limit,
             code=self.code,
             contracts=self.contracts,
-            gas_price_wei=self._refunded_price(one.plan),
+            gas_price_wei=self._refunded_price(transaction.plan),
         )
-        performance = begun()
+        executor = new_executor()
         try:
-            performance.perform(one.call)
+            executor.perform(transaction.call)
         except RevertedError:
-            return begun(), False
-        return performance, True
+            return new_executor(), False
+        return executor, True
 
-    def _emitted(self, one: PooledTransaction, header: Block) -> list[ChainLog]:
-        topic = self.emitters.get(one.call.to) if isinstance(one.call, CallContract) else None
-        if topic is None or not isinstance(one.call, CallContract):
+    def _emitter_logs(self, transaction: PooledTransaction, header: Block) -> list[ChainLog]:
+        topic = self.emitters.get(transaction.call.to) if isinstance(transaction.call, CallContract) else None
+        if topic is None or not isinstance(transaction.call, CallContract):
             return []
-        data = one.call.data
+        data = transaction.call.data
         words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]
-        return [ChainLog(header.number, one.call.to, (topic,), word, one.tx_hash) for word in words]
+        return [
+            ChainLog(header.number, transaction.call.to, (topic,), word, transaction.tx_hash)
+            for word in words
+        ]
 
-    def _price_of(self, plan: TransactionPlan) -> int:
-        """The price that it pays per unit of gas."""
+    def _effective_gas_price(self, plan: TransactionPlan) -> int:
+        """Return a transaction's effective gas price."""
         return min(plan.max_fee_per_gas_wei, self.base_fee_wei + plan.max_priority_fee_per_gas_wei)
 
     def _refunded_price(self, plan: TransactionPlan) -> int:
-        """The price at which contracts refund its gas: they cover a small tip alone."""
-        return min(self._price_of(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
+        """Return the gas price at which contracts reimburse a transaction. Only a small priority fee is reimbursed."""
+        return min(self._effective_gas_price(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
 
     def _hash(self, parts: bytes, timestamp: int) -> bytes:
         """A block's hash, different on every fork."""

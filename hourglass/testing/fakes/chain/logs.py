@@ -1,4 +1,4 @@
-"""The state machine's events as raw logs of a real chain: the reverse of `decoding`. Pure."""
+"""Encodes the fake chain's events as raw EVM logs, the inverse of event decoding. No I/O."""
 
 from dataclasses import fields
 from functools import lru_cache
@@ -20,7 +20,7 @@ def raw_log(state_machine: Address, logged: LoggedEvent) -> ChainLog:
 
 
 def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...], bytes]:
-    """Topics and data. Fields have the contract's names, apart from those that are composed here."""
+    """Encode an event as topics and data. Field names map directly to the ABI, apart from the special cases below."""
     name = type(event).__name__
     values = {in_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
     match event:
@@ -35,14 +35,18 @@ def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...
 
 
 def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainLog:
-    """The same for an event of `Deliveries`."""
+    """Return the log that eth_getLogs would return for an event of `Deliveries`."""
     event = logged.event
     values: dict[str, object]
     if isinstance(event, Delivered):
         values = {"executionId": event.execution_id, "consumer": event.consumer}
     else:
-        named = event.consumer or Consumer(ZERO_ADDRESS, 0)
-        values = {"workflowId": event.workflow_id, "consumer": named.account, "gasLimit": named.gas_limit}
+        consumer = event.consumer or Consumer(ZERO_ADDRESS, 0)
+        values = {
+            "workflowId": event.workflow_id,
+            "consumer": consumer.account,
+            "gasLimit": consumer.gas_limit,
+        }
     values["phaseIndex"] = event.phase_index
     topics, data = load_contract("Deliveries").log(type(event).__name__, values)
     return ChainLog(logged.block, deliveries, topics, data, logged.tx_hash, logged.log_index)

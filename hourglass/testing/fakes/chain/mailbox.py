@@ -1,22 +1,22 @@
-"""The twin of a TaskMailbox. It shares ledger, blocks and clock with the state machine, so reorgs affect both."""
+"""In-memory fake of the TaskMailbox client. It shares the state machine's ledger, so reorgs affect both contracts."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.port import Block
-from hourglass.chain.tasks.port import LoggedTaskEvent, StoreAbsent
+from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent
 from hourglass.chain.tasks.values import TaskHash, TaskView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.task_rules import MAILBOX, view
+from hourglass.testing.fakes.chain.task_rules import MAILBOX, task_view
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
 
 
 @dataclass(slots=True)
 class MemoryMailbox:
-    """A `tasks.port.TaskMailbox`, through one endpoint."""
+    """Fake `TaskMailbox` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
@@ -27,11 +27,11 @@ class MemoryMailbox:
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake TaskMailbox."""
         return MAILBOX
 
     async def start_block(self) -> BlockNumber:
-        """Genesis."""
+        """Return block 0, since the fake TaskMailbox exists from genesis."""
         return await self.chain.start_block()
 
     async def head(self) -> Block:
@@ -43,13 +43,13 @@ class MemoryMailbox:
         return await self.chain.block(number)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedTaskEvent, ...]:
-        """The visible events of these blocks."""
+        """Return the task events in an inclusive block range."""
         head = await self.chain.head()
         numbers = range(first, min(last, head.number) + 1)
         return tuple(event for number in numbers for event in self._events_in(BlockNumber(number)))
 
     async def events_of(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
-        """The events of exactly this block. Raises ChainError if it is not visible."""
+        """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.chain.events_of(block)
         return tuple(self._events_in(block.number))
 
@@ -58,22 +58,22 @@ class MemoryMailbox:
         if mined is None:
             return
         index = 0
-        for kept in mined.state.tasks.values():
-            for event, block in ((kept.created, kept.created_in), (kept.verified, kept.verified_in)):
+        for record in mined.state.tasks.values():
+            for event, block in ((record.created, record.created_in), (record.verified, record.verified_in)):
                 if event is not None and block == number:
                     tx_hash = TxHash(event.task_hash)
                     yield LoggedTaskEvent(number, mined.header.hash, index, tx_hash, event)
                     index += 1
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
-        """The task as of the newest visible block."""
+        """Return a task's state at the visible head block, or None if the task is unknown."""
         mined = await self.chain.newest()
-        return view(mined.state, mined.header, task_hash)
+        return task_view(mined.state, mined.header, task_hash)
 
-    async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
-        """Always empty: the twin's verifier stores no operators."""
+    async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
+        """Return an empty set, since the fake verifier caches no operators."""
         return frozenset()
 
-    async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
-        """Never needed: the twin has no gas limits."""
-        raise ChainError(Reason.TOO_MUCH_GAS, "The twin's verifier stores no operators.")
+    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
+        """Raise ChainError. The fake has no gas limit, so caching non-signers in advance is never necessary."""
+        raise ChainError(Reason.TOO_MUCH_GAS, "The in-memory fake's verifier does not cache operators.")

@@ -1,4 +1,4 @@
-"""The twin of `Reports`. Its consumers are named in the ledger's second block, and stay."""
+"""In-memory fake of the `Reports` client. All consumers appear as registered in block 1."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -7,62 +7,69 @@ from typing import Any, cast
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION, Block
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
-from hourglass.extensions.delivery.contracts.reports_port import LoggedNaming, NamedConsumer
+from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.report_rules import NAMED_AT, REPORTS
+from hourglass.testing.fakes.chain.report_rules import CONSUMER_REGISTERED_AT, REPORTS
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, PhaseIndex, WorkflowId
 
-NAMED_IN = BlockNumber(1)
+REGISTRATION_BLOCK = BlockNumber(1)
 
 
 @dataclass(slots=True)
 class MemoryReports:
-    """A `reports.port.Reports`, through one endpoint."""
+    """Fake `Reports` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake `Reports` contract."""
         return REPORTS
 
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedNaming, ...]:
-        """Consumers that were named in these blocks."""
-        if not first <= NAMED_IN <= last:
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedRemoteConsumerSet, ...]:
+        """Return the consumer registration events in an inclusive block range."""
+        if not first <= REGISTRATION_BLOCK <= last:
             return ()
-        block = await self.chain.block(NAMED_IN)
+        block = await self.chain.block(REGISTRATION_BLOCK)
         assert block is not None
         return tuple(
-            LoggedNaming(
-                NAMED_IN, block.hash, index, NO_TRANSACTION, chain_id, ConsumerSet(workflow, phase, consumer)
+            LoggedRemoteConsumerSet(
+                REGISTRATION_BLOCK,
+                block.hash,
+                index,
+                NO_TRANSACTION,
+                chain_id,
+                ConsumerSet(workflow, phase, consumer),
             )
             for index, ((workflow, phase, chain_id), consumer) in enumerate(
                 self.chain.ledger.remote_consumers.items()
             )
         )
 
-    async def events_of(self, block: Block) -> tuple[LoggedNaming, ...]:
-        """The same in exactly this block."""
+    async def events_of(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
+        """Return the consumer registration events of one block."""
         return await self.events(block.number, block.number)
 
     async def consumer_of(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
-        """The consumer on that chain."""
+        """Return a phase's consumer on the given destination chain, or None."""
         return self.chain.ledger.remote_consumers.get((workflow_id, phase_index, chain_id))
 
-    async def named(
+    async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
-    ) -> NamedConsumer:
-        """The consumer's account, and the time at which it was named."""
+    ) -> ConsumerRegistration:
+        """Return the consumer's address and registration time."""
         consumer = await self.consumer_of(workflow_id, phase_index, chain_id)
-        return NamedConsumer(ZERO_ADDRESS if consumer is None else consumer.account, NAMED_AT)
+        return ConsumerRegistration(
+            ZERO_ADDRESS if consumer is None else consumer.account, CONSUMER_REGISTERED_AT
+        )
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
-        """What that chain is to be told now. Raises RevertedError if it is told nothing."""
-        which = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
+        """Return the cross-chain report for a destination chain. Raises RevertedError if no report is available."""
+        result_arguments = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         contract = load_contract("Reports")
-        question = contract.call("reportOf", chain_id, *which)
-        (told,) = contract.answer("reportOf", await self.chain.call_latest(REPORTS, question))
-        return cast("Sequence[Any]", told)
+        calldata = contract.call("reportOf", chain_id, *result_arguments)
+        (report,) = contract.decode_result("reportOf", await self.chain.call_latest(REPORTS, calldata))
+        return cast("Sequence[Any]", report)

@@ -1,7 +1,7 @@
-"""The contracts' state, and their rules that only read it: tables, certificates, refusals. Pure.
+"""State of the fake contracts, and read-only checks of operator tables and certificates. No I/O.
 
-The twin's state is one frozen value per block, so a reorg simply returns to an earlier value. Refusals carry the
-contract's own error names and fields.
+Each block has one immutable state value, so a reorg simply restores an earlier value. Reverts carry the real contracts'
+error names and fields.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,13 +13,13 @@ from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_any
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.errors import PointError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.cover_state import CoverState
-from hourglass.testing.fakes.chain.schedule_state import KeptSchedule
+from hourglass.testing.fakes.chain.schedule_state import StoredSchedule
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import (
@@ -51,7 +51,7 @@ class MachineSettings:
 
 @dataclass(frozen=True, slots=True)
 class ExecutionPeriod:
-    """An execution's start, and its latest end; None: no overall deadline."""
+    """An execution's start time and overall deadline. The deadline is None if the workflow has no timeout."""
 
     started_at: ChainTime
     deadline: ChainTime | None
@@ -66,8 +66,8 @@ class AttemptStart:
 
 
 @dataclass(frozen=True, slots=True)
-class KeptTask:
-    """A task in the mailbox, with the blocks in which it was created and answered."""
+class StoredTask:
+    """A stored TaskMailbox task, with the blocks in which the task was created and verified."""
 
     created: TaskCreated
     created_in: BlockNumber
@@ -77,7 +77,7 @@ class KeptTask:
     verified_in: BlockNumber = BlockNumber(-1)
 
     def status_at(self, now: ChainTime) -> TaskStatus:
-        """EXPIRED follows from the clock."""
+        """Return the task's status at the given time. An unverified task expires once its deadline has passed."""
         if self.verified is not None:
             return TaskStatus.VERIFIED
         return TaskStatus.EXPIRED if now > self.created.deadline else TaskStatus.CREATED
@@ -91,7 +91,7 @@ class ContractState:
     creators: frozenset[Address]
     pausers: frozenset[Address]
     trigger_sources: frozenset[Address]
-    """Sources for every workflow; a workflow may authorise more."""
+    """The accounts that may trigger phases of any workflow. A workflow may authorize additional accounts."""
     paused: bool = False
     bn254_end: ChainTime = ChainTime(0)
     """The last second at which BN254 keys are accepted; 0: no end."""
@@ -102,34 +102,35 @@ class ContractState:
     """Phases whose results beyond 32 bytes are stored as hashes only."""
     versions: Mapping[tuple[Address, str], int] = field(default_factory=dict)
     executions: Mapping[ExecutionId, ExecutionState] = field(default_factory=dict)
-    spans: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
-    openings: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
+    execution_periods: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
+    attempt_starts: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
     tables: Mapping[OperatorSetId, tuple[AnyTable, ...]] = field(default_factory=dict)
-    """Oldest first: phases pin the last, and its staleness limit applies to the set."""
-    tasks: Mapping[TaskHash, KeptTask] = field(default_factory=dict)
+    """Each operator set's tables, oldest first. New phases pin the latest table, whose staleness limit applies to all.
+    """
+    tasks: Mapping[TaskHash, StoredTask] = field(default_factory=dict)
     """The mailbox's tasks, in the order of their creation."""
     consumers: Mapping[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
     """The consumer of each phase's results."""
-    named_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
-    """Since when that account is named."""
+    consumer_set_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
+    """The time at which each phase's current consumer address was registered."""
     delivered: frozenset[tuple[WorkflowId, PhaseIndex, int]] = frozenset()
-    """Results that a consumer has processed, by the execution's number."""
-    acted: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
+    """The delivered results, as (workflow ID, phase index, execution number)."""
+    processed_results: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
     """The results that each consumer has processed, in order."""
-    schedules: Mapping[Address, KeptSchedule] = field(default_factory=dict)
-    """In the order of their creation."""
+    schedules: Mapping[Address, StoredSchedule] = field(default_factory=dict)
+    """The schedules by address, in order of creation."""
     cover: CoverState = field(default_factory=CoverState)
 
     def table(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> AnyTable | None:
-        """A published table."""
-        known = self.tables.get(operator_set, ())
-        return next((table for table in known if table.reference_timestamp == timestamp), None)
+        """Return an operator set's table at a reference timestamp, or None."""
+        tables = self.tables.get(operator_set, ())
+        return next((table for table in tables if table.reference_timestamp == timestamp), None)
 
 
-def refusal(name: str, *fields: object) -> RevertedError:
-    """A revert with this custom error."""
-    shown = ", ".join(_shown(one) for one in fields)
-    return RevertedError(reason_of(name, fields), name, f"{name}({shown})")
+def revert_error(name: str, *fields: object) -> RevertedError:
+    """Build the RevertedError for a Solidity custom error with the given fields."""
+    formatted = ", ".join(_format_field(value) for value in fields)
+    return RevertedError(reason_of(name, fields), name, f"{name}({formatted})")
 
 
 # ── Tables ────────────────────────────────────────────────────────────────────────────────────────────
@@ -138,8 +139,10 @@ def refusal(name: str, *fields: object) -> RevertedError:
 def table_to_pin(
     state: ContractState, operator_set: OperatorSetId, required_stake: int, now: ChainTime
 ) -> AnyTable:
-    """The table for a phase that starts now. Raises RevertedError as `newest_table` does, and if its keys are no
-    longer accepted."""
+    """Return the operator table for a phase that starts now.
+
+    Raises RevertedError if the table is missing, has too little stake, or uses BN254 keys after their end date.
+    """
     tables = state.tables.get(operator_set, ())
     if not tables or tables[-1].curve is CurveType.BN254:
         require_bn254(state, now)
@@ -147,20 +150,20 @@ def table_to_pin(
 
 
 def newest_table(state: ContractState, operator_set: OperatorSetId, required_stake: int) -> AnyTable:
-    """The set's newest table. Raises RevertedError if there is none, or it holds too little stake."""
+    """Return an operator set's latest table. Raises RevertedError if the table is missing or has too little stake."""
     tables = state.tables.get(operator_set, ())
     if not tables:
-        raise refusal("TableMissing", operator_set.avs, operator_set.number)
+        raise revert_error("TableMissing", operator_set.avs, operator_set.number)
     total = tables[-1].total_weights[0]
     if total < max(required_stake, 1):
-        raise refusal("RequiredStakeNotMet", required_stake, total)
+        raise revert_error("RequiredStakeNotMet", required_stake, total)
     return tables[-1]
 
 
 def require_bn254(state: ContractState, now: ChainTime) -> None:
     """Raises RevertedError if BN254 keys are no longer accepted."""
     if 0 < state.bn254_end < now:
-        raise refusal("Bn254Ended", state.bn254_end, now)
+        raise revert_error("Bn254Ended", state.bn254_end, now)
 
 
 def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) -> None:
@@ -168,32 +171,34 @@ def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) ->
     lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
     fresh_until = table.reference_timestamp + lifetime_s
     if lifetime_s and deadline > fresh_until:
-        raise refusal("TableStale", deadline, fresh_until)
+        raise revert_error("TableStale", deadline, fresh_until)
 
 
 # ── Certificates ──────────────────────────────────────────────────────────────────────────────────────
 
 
-def require_about(certificate: AnyCertificate, pinned: ReferenceTimestamp, expected: MessageHash) -> None:
+def require_certificate_matches(
+    certificate: AnyCertificate, pinned: ReferenceTimestamp, expected: MessageHash
+) -> None:
     """Raises RevertedError unless the certificate is for the pinned table and exactly this result."""
     if certificate.reference_timestamp != pinned:
-        raise refusal("InvalidReferenceTimestamp", pinned, certificate.reference_timestamp)
+        raise revert_error("InvalidReferenceTimestamp", pinned, certificate.reference_timestamp)
     if certificate.message_hash != expected:
-        raise refusal("InvalidMessageHash", expected, certificate.message_hash)
+        raise revert_error("InvalidMessageHash", expected, certificate.message_hash)
 
 
 def require_signed(certificate: AnyCertificate) -> None:
     """Raises RevertedError for a certificate without signers."""
     if not isinstance(certificate, Certificate):
         if not certificate.signatures:
-            raise refusal("EmptyCertificate")
+            raise revert_error("EmptyCertificate")
         return
     if certificate.signature.is_identity or certificate.apk.is_identity:
-        raise refusal("EmptyCertificate")
+        raise revert_error("EmptyCertificate")
     try:
         certificate.signature.check()
     except PointError as error:
-        raise refusal("InvalidPoint", certificate.signature.x, certificate.signature.y) from error
+        raise revert_error("InvalidPoint", certificate.signature.x, certificate.signature.y) from error
 
 
 def verified_weights(
@@ -206,32 +211,32 @@ def verified_weights(
     """Signed and total weights, as the verifier returns them. Raises RevertedError where it reverts."""
     table = state.table(operator_set, certificate.reference_timestamp)
     if table is None:
-        raise refusal("ReferenceTimestampDoesNotExist")
+        raise revert_error("ReferenceTimestampDoesNotExist")
     staleness = state.tables[operator_set][-1].max_staleness_s
     if staleness and now > table.reference_timestamp + staleness:
-        raise refusal("CertificateStale")
+        raise revert_error("CertificateStale")
     try:
         if isinstance(certificate, Certificate):
             certificate.apk.check(backend)
         return verify_any(certificate, table, backend), table.total_weights
     except PointError as error:
-        raise refusal("VerificationFailed") from error
+        raise revert_error("VerificationFailed") from error
     except RefusedError as error:
-        raise refusal(error.detail) from error
+        raise revert_error(error.detail) from error
 
 
 def require_quorum(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> None:
-    """Raises RevertedError unless the stake suffices in every column and is positive in the first."""
+    """Raise RevertedError unless signed stake meets the threshold in each weight type and is positive in the first."""
     if signed[0] == 0:
-        raise refusal("NoStakeSigned")
-    for column, (have, whole) in enumerate(zip(signed, total, strict=True)):
-        if have * FULL < threshold * whole:
-            raise refusal("ThresholdNotMet", column, have, whole, threshold)
+        raise revert_error("NoStakeSigned")
+    for column, (signed_weight, total_weight) in enumerate(zip(signed, total, strict=True)):
+        if signed_weight * FULL_BASIS_POINTS < threshold * total_weight:
+            raise revert_error("ThresholdNotMet", column, signed_weight, total_weight, threshold)
 
 
-def _shown(value: object) -> str:
+def _format_field(value: object) -> str:
     match value:
         case Address():
             return str(value)

@@ -1,20 +1,20 @@
-"""The twin's state of each schedule. Pure."""
+"""State of the schedules on the fake chain."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from hourglass.extensions.schedules.contracts.port import Limits
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, ExecutionId
-from hourglass.workflow.occurrences import NextOccurrence, due
+from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence
 from hourglass.workflow.schedules import Schedule
 
 SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
-"""The twin's address."""
+"""The address of the fake `Schedules` contract."""
 NO_EXECUTION = ExecutionId(bytes(WORD_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
-class Times:
+class TimedScheduleState:
     """The state of a schedule with fixed times."""
 
     schedule: Schedule
@@ -22,24 +22,24 @@ class Times:
     """The earliest occurrence that was not started, skipped or missed; None: none is left."""
 
     def due(self, runs: int, now: int) -> NextOccurrence:
-        """The occurrence that can be started, if this many runs are left."""
-        return due(self.schedule, self.next_at if runs else None, now)
+        """Return the occurrence that is due at `now`, given the number of remaining runs."""
+        return find_due_occurrence(self.schedule, self.next_at if runs else None, now)
 
 
 @dataclass(frozen=True, slots=True)
-class Beginning:
-    """An execution that was started for an event."""
+class EventStartRecord:
+    """The record of the executions that an event schedule started for one event."""
 
     starter: Address
     execution: ExecutionId
-    """The latest for the event."""
+    """The latest execution for the event."""
     first_started_at: int
     replaced_by: frozenset[Address] = frozenset()
     """Aggregators that have used their one replacement for the event."""
 
 
 @dataclass(frozen=True, slots=True)
-class Events:
+class EventScheduleState:
     """The state of a schedule for events."""
 
     emitter: Address
@@ -47,19 +47,19 @@ class Events:
     """A zero topic matches any."""
     since: BlockNumber
     at_least: int = 0
-    """The first word of an event's data is not smaller."""
-    begun: Mapping[bytes, Beginning] = field(default_factory=dict)
-    """The payload identifies the event."""
+    """The minimum value of the first 32-byte word of the event's data."""
+    begun: Mapping[bytes, EventStartRecord] = field(default_factory=dict)
+    """The events for which an execution has started, keyed by the execution payload."""
 
 
 @dataclass(frozen=True, slots=True)
-class KeptSchedule:
-    """A schedule, with its account."""
+class StoredSchedule:
+    """The stored state of one schedule, including its deposit and spending."""
 
     owner: Address
     creator: Address
     workflow: str
-    kind: Times | Events
+    kind: TimedScheduleState | EventScheduleState
     limits: Limits
     balance_wei: int
     is_paused: bool = False
@@ -68,4 +68,4 @@ class KeptSchedule:
     spent_wei: int = 0
     """The amount spent on that day."""
     last_execution: ExecutionId | None = None
-    """The newest execution, if executions must not overlap."""
+    """The latest execution, tracked only if executions must not overlap."""

@@ -1,12 +1,12 @@
-"""The twin of `Schedules`. It shares ledger, blocks and clock with the state machine, so reorgs affect both."""
+"""In-memory fake of the `Schedules` client. It shares the state machine's ledger, so reorgs affect both contracts."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.errors import OVER, too_dear
-from hourglass.extensions.schedules.contracts.event_names import in_words
-from hourglass.extensions.schedules.contracts.events import LoggedSchedules
+from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, check_gas_price
+from hourglass.extensions.schedules.contracts.event_names import describe_trigger
+from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
     NotStarted,
@@ -15,100 +15,107 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI, MemoryChain
-from hourglass.testing.fakes.chain.ledger import Mined
-from hourglass.testing.fakes.chain.schedule_rules import overdue
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events, KeptSchedule, Times
+from hourglass.testing.fakes.chain.ledger import MinedBlock
+from hourglass.testing.fakes.chain.schedule_rules import overdue_phases
+from hourglass.testing.fakes.chain.schedule_state import (
+    SCHEDULES,
+    EventScheduleState,
+    StoredSchedule,
+    TimedScheduleState,
+)
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Overlap
 
 
 @dataclass(slots=True)
-class MemorySchedules(LoggedSchedules):
-    """A `schedules.port.Schedules`, through one endpoint."""
+class MemorySchedules(LogBasedSchedules):
+    """Fake `Schedules` client that reads through one `MemoryChain` endpoint."""
 
     chain: MemoryChain
 
     @property
     def address(self) -> Address:
-        """The twin's fixed address."""
+        """The fixed address of the fake `Schedules` contract."""
         return SCHEDULES
 
     async def overview(self) -> tuple[Overview, ...]:
         """The state of schedules with fixed times, the oldest first."""
-        return await self.served(for_events=False)
+        return await self.list_served(for_events=False)
 
-    async def served(self, for_events: bool) -> tuple[Overview, ...]:
-        """All schedules of this kind."""
-        seen = await self.chain.newest()
+    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
+        """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
+        head_block = await self.chain.newest()
         return tuple(
-            _overview(address, one, seen)
-            for address, one in seen.state.schedules.items()
-            if isinstance(one.kind, Events) == for_events
+            _overview(address, record, head_block)
+            for address, record in head_block.state.schedules.items()
+            if isinstance(record.kind, EventScheduleState) == for_events
         )
 
-    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
-        """The present state of these schedules."""
-        return tuple(one for one in await self.served(for_events) if one.schedule in which)
+    async def read_overviews(
+        self, which: Sequence[Address], for_events: bool = False
+    ) -> tuple[Overview, ...]:
+        """Return the current state of the schedules at the given addresses."""
+        return tuple(
+            overview for overview in await self.list_served(for_events) if overview.schedule in which
+        )
 
     async def at_least(self, schedule: Address) -> int | None:
-        """See `EventSchedule.at_least`."""
+        """Return an event schedule's minimum for the first word of event data, or None for a timed schedule."""
         kind = (await self.chain.newest()).state.schedules[schedule].kind
-        return kind.at_least if isinstance(kind, Events) else None
+        return kind.at_least if isinstance(kind, EventScheduleState) else None
 
-    async def simulated(
-        self, sender: Address, schedule: Address, data: bytes
-    ) -> StartOccurrence | NotStarted:
-        """The call to send, or why it would fail."""
+    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
+        """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
-        price, kept = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
-        if schedule not in kept:
+        price, schedules = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
+        if schedule not in schedules:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
-        dear = too_dear(price, kept[schedule].limits)
-        if dear is not None:
-            return dear
+        price_rejection = check_gas_price(price, schedules[schedule].limits)
+        if price_rejection is not None:
+            return price_rejection
         try:
             ledger.simulate(call, sender, await self.chain.newest(), gas_price_wei=price)
         except RevertedError as error:
-            return NotStarted(error.reason, error.detail, is_over=error.error_name in OVER)
+            return NotStarted(error.reason, error.detail, is_over=error.error_name in TERMINAL_ERRORS)
         return call
 
 
-def _overview(address: Address, one: KeptSchedule, seen: Mined) -> Overview:
-    match one.kind:
-        case Times() as times:
-            starts, awaits, next_at = times.schedule.when, None, times.next_at if one.limits.runs else None
-        case Events() as events:
-            starts, next_at = in_words(events.emitter, events.topics), None
+def _overview(address: Address, record: StoredSchedule, head_block: MinedBlock) -> Overview:
+    match record.kind:
+        case TimedScheduleState() as times:
+            starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
+        case EventScheduleState() as events:
+            starts, next_at = describe_trigger(events.emitter, events.topics), None
             topics = tuple(topic if any(topic) else None for topic in events.topics)
             awaits = EventSchedule(
-                address, one.workflow, events.emitter, topics, events.since, events.at_least
+                address, record.workflow, events.emitter, topics, events.since, events.at_least
             )
     return Overview(
         schedule=address,
-        owner=one.owner,
-        creator=one.creator,
-        workflow=one.workflow,
+        owner=record.owner,
+        creator=record.creator,
+        workflow=record.workflow,
         next_at=next_at,
-        is_paused=one.is_paused,
-        balance_wei=one.balance_wei,
+        is_paused=record.is_paused,
+        balance_wei=record.balance_wei,
         starts=starts,
         awaits=awaits,
-        limits=one.limits,
-        due_at=_due(one, seen),
+        limits=record.limits,
+        due_at=_due(record, head_block),
     )
 
 
-def _due(one: KeptSchedule, seen: Mined) -> int | None:
-    """The answer of `Schedules.due`."""
-    if one.is_paused or not one.balance_wei or not isinstance(one.kind, Times):
+def _due(record: StoredSchedule, head_block: MinedBlock) -> int | None:
+    """Return the timestamp of the occurrence that is due, or None, as `Schedules.due` does."""
+    if record.is_paused or not record.balance_wei or not isinstance(record.kind, TimedScheduleState):
         return None
-    before = None if one.last_execution is None else seen.state.executions[one.last_execution]
+    before = None if record.last_execution is None else head_block.state.executions[record.last_execution]
     if (
         before is not None
-        and one.kind.schedule.overlap is Overlap.WAIT
+        and record.kind.schedule.overlap is Overlap.WAIT
         and before.status is ExecutionStatus.RUNNING
-        and not overdue(before, seen.header.timestamp)
+        and not overdue_phases(before, head_block.header.timestamp)
     ):
         return None
-    return one.kind.due(one.limits.runs, seen.header.timestamp).at
+    return record.kind.due(record.limits.runs, head_block.header.timestamp).at

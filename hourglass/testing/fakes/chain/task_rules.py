@@ -1,21 +1,21 @@
-"""The rules of a TaskMailbox, for the twin. Pure: it follows the contract where order and refusals are visible."""
+"""Rules of the fake TaskMailbox, with the same check order and errors as the real contract. No I/O."""
 
 from dataclasses import replace
 from typing import NamedTuple
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.digests import task_message_hash
-from hourglass.certificate.stake_tally import FULL
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.calls import SubmitTaskResult
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified, TaskView
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import (
     ContractState,
-    KeptTask,
     MachineSettings,
+    StoredTask,
     newest_table,
-    refusal,
+    revert_error,
     verified_weights,
 )
 from hourglass.workflow.identifiers import (
@@ -28,103 +28,107 @@ from hourglass.workflow.identifiers import (
 )
 
 MAILBOX = Address(b"\x7a" * ADDRESS_BYTES)
-"""The twin's address."""
+"""The address of the fake TaskMailbox."""
 
 
 class TaskTerms(NamedTuple):
-    """What is asked of whom."""
+    """The parameters of a new TaskMailbox task."""
 
     operator_set: OperatorSetId
     payload: bytes
     sla_s: int
-    """Seconds until its deadline."""
+    """Seconds from the task's creation until its deadline."""
     threshold: BasisPoints | None
-    """The share of the stake that must sign; None: any."""
+    """The share of stake that must sign. None accepts any valid certificate."""
 
 
-def created(
-    state: ContractState, home: MachineSettings, block: Block, terms: TaskTerms
+def apply_create_task(
+    state: ContractState, settings: MachineSettings, block: Block, terms: TaskTerms
 ) -> tuple[ContractState, TaskHash]:
-    """The state with one more task, and its hash. Raises RevertedError unless a table stays fresh until the
-    deadline."""
+    """Create a task, and return the new state and the task hash.
+
+    Raises RevertedError if the payload is empty, or if no operator table stays fresh until the deadline.
+    """
     operator_set, payload, sla_s, threshold = terms
     if not payload:
-        raise refusal("PayloadIsEmpty")
+        raise revert_error("PayloadIsEmpty")
     table = newest_table(state, operator_set, 0)
     if table.max_staleness_s and block.timestamp + sla_s > table.reference_timestamp + table.max_staleness_s:
-        raise refusal("CertificateStale")
-    # Any hash that covers the same fields as EigenLayer's will do: nobody recomputes it.
+        raise revert_error("CertificateStale")
+    # The hash only has to be unique. It need not match EigenLayer's, because nothing recomputes it.
     number = len(state.tasks).to_bytes(8, "big")
     task_hash = TaskHash(
-        keccak(b"task" + number + home.chain_id.to_bytes(8, "big") + operator_set.key + payload)
+        keccak(b"task" + number + settings.chain_id.to_bytes(8, "big") + operator_set.key + payload)
     )
     task = TaskCreated(
-        home.admin,
+        settings.admin,
         task_hash,
         operator_set,
         table.reference_timestamp,
-        home.admin,
+        settings.admin,
         0,
         ChainTime(block.timestamp + sla_s),
         payload,
     )
-    kept = KeptTask(task, block.number, block.timestamp, threshold)
-    return replace(state, tasks={**state.tasks, task_hash: kept}), task_hash
+    record = StoredTask(task, block.number, block.timestamp, threshold)
+    return replace(state, tasks={**state.tasks, task_hash: record}), task_hash
 
 
-def answered(
-    state: ContractState, home: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
+def apply_submit_result(
+    state: ContractState, settings: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
 ) -> ContractState:
     """The state after `submitResult`. Raises RevertedError where the mailbox reverts."""
-    kept = state.tasks.get(call.task_hash)
-    status = TaskStatus.NONE if kept is None else kept.status_at(block.timestamp)
-    if kept is None or status is not TaskStatus.CREATED:
-        raise refusal("InvalidTaskStatus", TaskStatus.CREATED, status)
-    if block.timestamp <= kept.created_at:
-        raise refusal("TimestampAtCreation")
-    task, certificate = kept.created, call.certificate
+    record = state.tasks.get(call.task_hash)
+    status = TaskStatus.NONE if record is None else record.status_at(block.timestamp)
+    if record is None or status is not TaskStatus.CREATED:
+        raise revert_error("InvalidTaskStatus", TaskStatus.CREATED, status)
+    if block.timestamp <= record.created_at:
+        raise revert_error("TimestampAtCreation")
+    task, certificate = record.created, call.certificate
     if certificate.reference_timestamp != task.reference_timestamp:
-        raise refusal("InvalidReferenceTimestamp")
+        raise revert_error("InvalidReferenceTimestamp")
     if certificate.message_hash != task_message_hash(call.task_hash, call.result):
-        raise refusal("InvalidMessageHash")
+        raise revert_error("InvalidMessageHash")
     empty = (
         certificate.signature.is_identity
         if isinstance(certificate, Certificate)
         else not certificate.signatures
     )
     if empty:
-        raise refusal("EmptyCertificateSignature")
-    signed, total = verified_weights(state, task.operator_set, certificate, block.timestamp, home.backend)
-    if kept.threshold is not None and signed[0] < total[0] * kept.threshold // FULL:
-        raise refusal("ThresholdNotMet")
+        raise revert_error("EmptyCertificateSignature")
+    signed, total = verified_weights(state, task.operator_set, certificate, block.timestamp, settings.backend)
+    if record.threshold is not None and signed[0] < total[0] * record.threshold // FULL_BASIS_POINTS:
+        raise revert_error("ThresholdNotMet")
     verified = TaskVerified(sender, call.task_hash, task.operator_set, certificate.encode(), call.result)
-    done = replace(kept, verified=verified, verified_in=block.number)
+    done = replace(record, verified=verified, verified_in=block.number)
     return replace(state, tasks={**state.tasks, call.task_hash: done})
 
 
-def view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskView | None:
+def task_view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskView | None:
     """The task as of a block; None for an unknown hash."""
-    kept = state.tasks.get(task_hash)
-    if kept is None:
+    record = state.tasks.get(task_hash)
+    if record is None:
         return None
-    task = kept.created
+    task = record.created
     (table,) = [
-        one for one in state.tables[task.operator_set] if one.reference_timestamp == task.reference_timestamp
+        table
+        for table in state.tables[task.operator_set]
+        if table.reference_timestamp == task.reference_timestamp
     ]
     return TaskView(
         as_of=block.timestamp,
         block=block.number,
         task_hash=task_hash,
-        status=kept.status_at(block.timestamp),
+        status=record.status_at(block.timestamp),
         creator=task.creator,
-        created_at=kept.created_at,
+        created_at=record.created_at,
         deadline=task.deadline,
         operator_set=task.operator_set,
         reference_timestamp=task.reference_timestamp,
         payload=task.payload,
-        result=b"" if kept.verified is None else kept.verified.result,
+        result=b"" if record.verified is None else record.verified.result,
         curve=table.curve,
-        threshold=kept.threshold,
+        threshold=record.threshold,
         hook=ZERO_ADDRESS,
         fee_token=ZERO_ADDRESS,
         avs_fee=task.avs_fee,

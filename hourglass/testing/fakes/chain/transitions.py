@@ -1,6 +1,6 @@
-"""Transitions of the state machine: phases start, fail, fall back, and release dependent phases. Pure.
+"""State transitions of the fake state machine: starting phases, failure policies and fallbacks. No I/O.
 
-It follows `WorkflowStateMachine` where the order is visible: which event comes next.
+Events are emitted in the same order as by `WorkflowStateMachine`.
 """
 
 from collections.abc import Mapping
@@ -17,8 +17,8 @@ from hourglass.testing.fakes.chain.rules import (
     AttemptStart,
     ContractState,
     MachineSettings,
-    refusal,
     require_fresh,
+    revert_error,
     table_to_pin,
 )
 from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, TriggerMode
@@ -33,15 +33,15 @@ from hourglass.workflow.events import (
     WorkflowEvent,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply, startable
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply, startable_phases
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import decided
+from hourglass.workflow.trigger_rules import evaluate_from_results
 
 
 @dataclass(slots=True)
-class Progress:
-    """The changes of a call so far, on a copy of the state."""
+class CallState:
+    """The state changes and events that a call has produced so far, kept on a copy of the contract state."""
 
     home: MachineSettings
     state: ContractState
@@ -49,7 +49,7 @@ class Progress:
     """The block in which the call is performed, or at whose end it is simulated."""
     sender: Address
     gas: int = GAS_CAP
-    """The transaction's gas limit. Only deliveries read it."""
+    """The transaction's gas limit, which only the fake `Deliveries` contract checks."""
     code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
     """The consumer contracts by address."""
     gas_price_wei: int = 0
@@ -67,19 +67,21 @@ class Progress:
 
     # ── Look-ups ──────────────────────────────────────────────────────────────────────────────────────
 
-    def execution(self, which: ExecutionId) -> ExecutionState:
-        """Raises RevertedError for an unknown id."""
-        execution = self.state.executions.get(which)
+    def execution(self, execution_id: ExecutionId) -> ExecutionState:
+        """Return an execution's state. Raises RevertedError if the ID is unknown."""
+        execution = self.state.executions.get(execution_id)
         if execution is None:
-            raise refusal("UnknownExecution", which)
+            raise revert_error("UnknownExecution", execution_id)
         return execution
 
-    def known(self, which: ExecutionId, index: PhaseIndex) -> tuple[ExecutionState, RegisteredWorkflow]:
-        """An execution with this phase, and its workflow. Raises RevertedError."""
-        execution = self.execution(which)
+    def execution_and_workflow(
+        self, execution_id: ExecutionId, index: PhaseIndex
+    ) -> tuple[ExecutionState, RegisteredWorkflow]:
+        """Return an execution and its workflow. Raises RevertedError if the execution or the phase is unknown."""
+        execution = self.execution(execution_id)
         workflow = self.state.workflows[execution.workflow_id]
         if not 0 <= index < len(workflow.definition.phases):
-            raise refusal("UnknownPhase", which, index)
+            raise revert_error("UnknownPhase", execution_id, index)
         return execution, workflow
 
     def emit(self, event: ExecutionEvent) -> None:
@@ -91,12 +93,12 @@ class Progress:
 
     # ── Starting phases ───────────────────────────────────────────────────────────────────────────────
 
-    def start(self, which: ExecutionId, index: PhaseIndex) -> None:
+    def start(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt. Raises RevertedError without a usable table, and then changes nothing."""
-        execution, workflow = self.known(which, index)
+        execution, workflow = self.execution_and_workflow(execution_id, index)
         phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
         before = execution.phase(index)
-        deadline = self._deadline(which, phase.timeout_s)
+        deadline = self._deadline(execution_id, phase.timeout_s)
         table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
         require_fresh(self.state, table, deadline)
         if before.started is None:
@@ -105,11 +107,14 @@ class Progress:
             inputs = before.started.inputs_hash
         self.state = replace(
             self.state,
-            openings={**self.state.openings, (which, index): AttemptStart(self.now, self.block.number)},
+            attempt_starts={
+                **self.state.attempt_starts,
+                (execution_id, index): AttemptStart(self.now, self.block.number),
+            },
         )
         self.emit(
             PhaseStarted(
-                which,
+                execution_id,
                 index,
                 _next_attempt(execution, index),
                 operator_set,
@@ -120,61 +125,63 @@ class Progress:
             )
         )
 
-    def decision(self, which: ExecutionId, index: PhaseIndex) -> bool | None:
-        """Whether the results before the phase meet its condition; None: it has no condition, or they do not decide
-        it."""
-        execution, workflow = self.known(which, index)
+    def evaluate_condition(self, execution_id: ExecutionId, index: PhaseIndex) -> bool | None:
+        """Evaluate a phase's condition on its dependencies' results.
+
+        Returns None if the phase has no condition, or if the results alone do not decide the condition.
+        """
+        execution, workflow = self.execution_and_workflow(execution_id, index)
         phase = workflow.definition.phases[index]
         if not phase.trigger_condition:
             return None
         condition = decode(phase.trigger_condition, phase.dependencies)
-        return decided(condition, execution.results(phase.dependencies))
+        return evaluate_from_results(condition, execution.results(phase.dependencies))
 
-    def start_or_end(self, which: ExecutionId, index: PhaseIndex) -> None:
+    def start_or_end(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt, skip the phase, or apply its failure policy."""
-        execution, workflow = self.known(which, index)
+        execution, workflow = self.execution_and_workflow(execution_id, index)
         attempt = _next_attempt(execution, index)
         is_new = execution.phase(index).status is PhaseStatus.PENDING
         try:
-            if is_new and self.decision(which, index) is False:
+            if is_new and self.evaluate_condition(execution_id, index) is False:
                 if workflow.definition.phases[index].options.skip_if_unmet:
-                    self.emit(PhaseSkipped(which, index, attempt))
+                    self.emit(PhaseSkipped(execution_id, index, attempt))
                     return
-                raise refusal("TriggerNotMet")
-            self.start(which, index)
-        except RevertedError as problem:
-            self.emit(PhaseFailed(which, index, attempt, problem.error_name))
-            self.give_up(which, index)
+                raise revert_error("TriggerNotMet")
+            self.start(execution_id, index)
+        except RevertedError as error:
+            self.emit(PhaseFailed(execution_id, index, attempt, error.error_name))
+            self.apply_failure_policy(execution_id, index)
 
-    def give_up(self, which: ExecutionId, index: PhaseIndex) -> None:
-        """Apply the failure policy of a phase that has failed for good."""
-        _, workflow = self.known(which, index)
+    def apply_failure_policy(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+        """Apply the failure policy of a phase that has failed permanently."""
+        _, workflow = self.execution_and_workflow(execution_id, index)
         options = workflow.definition.phases[index].options
         match options.on_failure:
             case FailurePolicy.FAIL_EXECUTION:
-                self.emit(WorkflowFailed(which, index))
+                self.emit(WorkflowFailed(execution_id, index))
             case FailurePolicy.CONTINUE:
-                self.emit(PhaseGivenUp(which, index))
+                self.emit(PhaseGivenUp(execution_id, index))
             case FailurePolicy.FALLBACK:
-                self.emit(PhaseFellBack(which, index, options.fallback_phase))
-                self.start_or_end(which, options.fallback_phase)
+                self.emit(PhaseFellBack(execution_id, index, options.fallback_phase))
+                self.start_or_end(execution_id, options.fallback_phase)
 
-    def advance(self, which: ExecutionId) -> None:
+    def advance(self, execution_id: ExecutionId) -> None:
         """Start phases whose dependencies are done, lowest first; then complete the execution if nothing is left."""
-        _, workflow = self.known(which, PhaseIndex(0))
+        _, workflow = self.execution_and_workflow(execution_id, PhaseIndex(0))
         definition = workflow.definition
-        while ready := startable(self.execution(which), definition):
-            self.start_or_end(which, ready[0])
-        execution = self.execution(which)
+        while ready := startable_phases(self.execution(execution_id), definition):
+            self.start_or_end(execution_id, ready[0])
+        execution = self.execution(execution_id)
         needed = set(map(PhaseIndex, range(len(definition.phases)))) - definition.fallbacks
         if execution.status is ExecutionStatus.RUNNING and all(map(execution.is_resolved, needed)):
-            self.emit(WorkflowCompleted(which))
+            self.emit(WorkflowCompleted(execution_id))
 
-    def _deadline(self, which: ExecutionId, timeout_s: int) -> ChainTime:
-        """The deadline of an attempt that starts now: never after the execution's own."""
-        overall = self.state.spans[which].deadline
+    def _deadline(self, execution_id: ExecutionId, timeout_s: int) -> ChainTime:
+        """Return the deadline of an attempt that starts now, capped at the execution's deadline."""
+        execution_deadline = self.state.execution_periods[execution_id].deadline
         deadline = ChainTime(self.now + timeout_s)
-        return deadline if overall is None else min(deadline, overall)
+        return deadline if execution_deadline is None else min(deadline, execution_deadline)
 
 
 def _next_attempt(execution: ExecutionState, index: PhaseIndex) -> Attempt:
