@@ -4,6 +4,7 @@ An agent publishes only under its operator's address and operator sets, and rece
 operators' responses, which it could otherwise copy to earn fees without doing the work.
 """
 
+from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, Bucket
 from hourglass.bus.permissions import Access
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import (
@@ -44,6 +45,21 @@ def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, .
     )
 
 
-def observer_access() -> Access:
-    """Return read-only access to all stored and new messages, as used by the console."""
-    return Access(reads=STREAM_NAMES, inspects=STREAM_NAMES)
+def author_name(creator: Address) -> str:
+    """Return an author's name among the members of a secured bus."""
+    return f"author-{creator.hex()}"
+
+
+def author_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYTES) -> Access:
+    """Return an author's access: upload bundles to the creator's bucket, and read which releases agents have ready."""
+    return Access(lists=(PHASES.name,), inspects=(PHASES.name,), bucket=Bucket(creator, bucket_bytes))
+
+
+def observer_access(creator: Address | None = None) -> Access:
+    """Return read-only access to all stored and new messages, as used by the console.
+
+    With `creator`, the same key may also upload that creator's bundles, which suits a development network's only user.
+    """
+    return Access(
+        reads=STREAM_NAMES, inspects=STREAM_NAMES, bucket=None if creator is None else Bucket(creator)
+    )

@@ -5,6 +5,8 @@ JetStream API requests also use subjects, so an allowlist of subjects covers eve
 
 from dataclasses import dataclass
 
+from hourglass.bus.buckets import ACCOUNT_INFO, Bucket, get_message
+
 INBOX = "_INBOX"
 """The default subject prefix on which NATS clients receive replies."""
 ACK_V2_SERVER_VERSION = (2, 16)
@@ -29,6 +31,10 @@ class Access:
     """The streams that the node may create and update. No node may purge a stream."""
     deletes: tuple[str, ...] = ()
     """The streams that the node may delete, which is the only way to move a stream from disk to memory."""
+    lists: tuple[str, ...] = ()
+    """The streams whose consumers the node may list and inspect, without reading any message."""
+    bucket: Bucket | None = None
+    """The bucket that the node may create and write. `server_users` confines such a node to an account of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +59,8 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
             reader_delete_subject(stream, reader),
         ]
         api_subjects += [consumer_names_subject(stream), consumer_info_subject(stream, "*")]
+    for stream in access.lists:
+        api_subjects += [consumer_names_subject(stream), consumer_info_subject(stream, "*")]
     for stream, durable in access.consumers:
         # Also allow the plain durable name, which nodes of the previous release use.
         for name in dict.fromkeys((consumer_name(durable, inbox), durable)):
@@ -62,6 +70,19 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
                 *ack_subjects(stream, name),
             ]
     return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))
+
+
+def upload_subjects(bucket: Bucket) -> tuple[str, ...]:
+    """Return the subjects for creating and writing a bucket. They are safe only in an account with no other stream."""
+    stream = bucket.stream
+    return (
+        *bucket.subjects,
+        ACCOUNT_INFO,
+        stream_info_subject(stream),
+        stream_create_subject(stream),
+        stream_update_subject(stream),
+        get_message(stream),
+    )
 
 
 def inbox_of(public_key: str) -> str:

@@ -17,12 +17,19 @@ from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
 from hourglass.testing.development_chain import keep_mining
 from hourglass.testing.forked_nodes import preload
-from hourglass.testing.nats_server import CLI_BUS_USER, NatsServer, bus_settings, free_port, secured_server
+from hourglass.testing.nats_server import (
+    CLI_BUS_USER,
+    NatsServer,
+    authorize_nodes,
+    bus_settings,
+    free_port,
+    secured_server,
+)
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.testing.second_chain import SecondChain, second_chain
 from hourglass.testing.task_mailbox import TaskTerms, deploy_mailbox
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer, aggregator_consumer
 
 POLL_INTERVAL_S = 0.05
@@ -163,6 +170,18 @@ async def start_local(
             stack.enter_async_context(Anvil.start(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
             asyncio.to_thread(preload),
         )
+        if plan.secured:
+            # The user's address is known only once the chain runs, and a new NATS account needs a restart.
+            addresses = [account.address for account in aggregators]
+            authorize_nodes(
+                bus_folder,
+                nats.port,
+                _sets_by_operator(operator_secrets),
+                addresses,
+                anvil.accounts[0].address,
+            )
+            await nats.stop()
+            await nats.up()
         announce(f"NATS with JetStream on {nats.url}")
         chain_url = str(socket) if socket is not None else anvil.rpc_url.replace("http", plan.endpoint, 1)
         announce(f"chain {anvil.chain_id} (anvil) on {chain_url}")
@@ -226,10 +245,15 @@ async def _bus_server(
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    operators = {
-        keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets
-    }
-    return secured_server(folder, plan.bus_port or await free_port(), operators, aggregators)
+    return secured_server(
+        folder, plan.bus_port or await free_port(), _sets_by_operator(operator_secrets), aggregators
+    )
+
+
+def _sets_by_operator(
+    operator_secrets: Sequence[OperatorSecrets],
+) -> dict[Address, tuple[OperatorSetId, ...]]:
+    return {keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets}
 
 
 async def _start(node: LocalNode, announce: Callable[[str], None]) -> None:

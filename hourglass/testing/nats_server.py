@@ -211,8 +211,12 @@ def authorize_nodes(
     port: int,
     operators: Mapping[Address, tuple[OperatorSetId, ...]],
     aggregators: Iterable[Address],
+    author: Address | None = None,
 ) -> None:
-    """Write the bus configuration that authorizes the given nodes. A running server applies the change on reload."""
+    """Write the bus configuration that authorizes the given nodes. A running server applies the change on reload.
+
+    With `author`, the CLI's key may also upload that creator's bundles. Adding it needs a restart.
+    """
     from hourglass.bus.secured_bus import BusMember, write_bus
     from hourglass.bus.topology import Server, Topology
 
@@ -226,7 +230,7 @@ def authorize_nodes(
     plans |= {
         aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
     }
-    plans[CLI_BUS_USER] = observer_access()
+    plans[CLI_BUS_USER] = observer_access(author)
     members = [BusMember(name, plan) for name, plan in plans.items()]
     write_bus(folder, members, Topology((Server(HOSTS, port),)), datetime.now(UTC))
 

@@ -109,7 +109,7 @@ async def write_network(plan: RemoteNetworkPlan, chain: DevelopmentChain, folder
 
 def _write_bus(plan: RemoteNetworkPlan, network: RemoteNetwork) -> None:
     sets = tuple(map(local_operator_set_id, plan.operator_sets))
-    plans: dict[str, Access] = {OBSERVER: observer_access()}
+    plans: dict[str, Access] = {OBSERVER: observer_access(network.deployment.admin.address)}
     plans |= {
         agent_consumer(operator): agent_access(operator, sets) for operator in network.operators.values()
     }

@@ -133,7 +133,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         last = (await self.chain.head()).number if block is None else block
         topic = self.chain.machine.topic(EXECUTION_STARTED_EVENT)
         read = partial(self.chain.logs_matching, self.chain.state_machine, (topic,))
-        return sum([len(logs) async for _, logs in read_in_ranges(read, await self.chain.start_block(), last)])
+        return sum(
+            [len(logs) async for _, logs in read_in_ranges(read, await self.chain.start_block(), last)]
+        )
 
     async def result_of(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
         """Return a completed phase's full result, even if the state machine stores only its hash."""
@@ -167,7 +169,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             await self._require_payment(arguments, delivery_call, sender, after_pool)
         return delivery_call
 
-    async def _add_gas_limit_hint(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
+    async def _add_gas_limit_hint(
+        self, refusal: DeliveryRefusal, arguments: DeliveryArguments
+    ) -> DeliveryRefusal:
         """Add the consumer's gas limit to the error text if the consumer may have run out of gas."""
         if refusal.error != EMPTY_REVERT_MESSAGE:
             return refusal
@@ -184,7 +188,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         """Reject a third party's result for a Chainlink CRE consumer, because an older contract does not."""
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
-            return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
+            return DeliveryRefusal(
+                RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet"
+            )
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
         if consumer is None or not await is_cre_receiver(self.chain, consumer.account):
             return delivery_call

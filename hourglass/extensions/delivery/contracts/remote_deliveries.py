@@ -130,7 +130,9 @@ class EvmRemoteDeliveries(DeployedContract):
 
 
 @asynccontextmanager
-async def open_remote_deliveries(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
+async def open_remote_deliveries(
+    config: ChainConfig, monotonic: bool = False
+) -> AsyncIterator[EvmRemoteDeliveries]:
     """Open a client for the contract at `config.state_machine`, without sending a request.
 
     CLI commands pass `monotonic=True`.

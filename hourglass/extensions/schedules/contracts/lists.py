@@ -72,7 +72,9 @@ class ContractLists(DeployedContract):
             if not count:
                 return self.creations.cache(True, [])
             if count > MAX_FULL_READ:
-                return await self._read_funded(self._for_events.next(count, ADDRESS_PAGE_SIZE), for_events=True)
+                return await self._read_funded(
+                    self._for_events.next(count, ADDRESS_PAGE_SIZE), for_events=True
+                )
         found = await self._read_all_event_schedules()
         if found is None:
             await self._read_created()

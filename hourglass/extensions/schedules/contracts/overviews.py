@@ -31,7 +31,9 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         starts=found.when,
         limits=Limits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        lasts_until=estimate_depletion_time(balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price),
+        lasts_until=estimate_depletion_time(
+            balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price
+        ),
         can_pay=balance >= MIN_START_GAS * price,
     )
 
