@@ -5,6 +5,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from hourglass.chain.block_time import SETTLED_SPAN, measure_block_s
@@ -121,9 +122,7 @@ async def follow_results(
                     if confirmed is None:
                         continue
                     view, block = confirmed
-                    registered = await connection.poll_until(
-                        lambda view=view: chain.workflow(view.workflow_id)
-                    )  # type: ignore[misc]
+                    registered = await connection.poll_until(partial(chain.workflow, view.workflow_id))
                     if len(indices_by_execution) == EXECUTION_CACHE_SIZE:
                         indices_by_execution.clear()
                     indices_by_execution[completed.execution_id] = versions.indices(registered)

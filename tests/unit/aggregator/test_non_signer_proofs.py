@@ -76,7 +76,7 @@ async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = No
     await driver.run()
     certificate: Any = sent[0].certificate
     unproven = {one.operator_index for one in certificate.non_signer_witnesses if not one.operator_info_proof}
-    assert certificate.absent == ABSENT
+    assert certificate.non_signer_indices == ABSENT
     assert verify_any(certificate, samples.TABLE, samples.BACKEND, stored=unproven)
     return unproven
 
