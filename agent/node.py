@@ -25,7 +25,7 @@ from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
 from agent.duty import Duty
 from agent.expired_requests import is_expired
-from agent.journal.trusted_time import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
+from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner

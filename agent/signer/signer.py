@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from agent.journal.freshness import watermark_at_start
 from agent.journal.port import SlotJournal
-from agent.journal.trusted_time import watermark_at_start
 from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import BlsSigner, LocalBlsSigner

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from aggregator.console.answer_chart import OperatorRow, ResponseChart, build_chart
 from aggregator.console.formats import FULL_BPS, OperatorNames, percent, result_label
+from aggregator.console.response_chart import OperatorRow, ResponseChart, build_chart
 from hourglass.records.answers import SignedResult
 from hourglass.records.result_text import (
     MAX_CHARACTERS,

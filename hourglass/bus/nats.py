@@ -22,6 +22,7 @@ import nats.js.errors
 from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
+from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig
 from hourglass.bus.full_server import FullServerDetector
 from hourglass.bus.nats_client import (
@@ -59,7 +60,6 @@ from hourglass.bus.permissions import (
 )
 from hourglass.bus.port import ConsumerState, MetadataProvider, StoredMessage, StreamSpec, SubjectFilter
 from hourglass.bus.server_errors import RejectionTracker
-from hourglass.bus.shown_certificate import earliest_certificate_expiry
 from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.errors import BusError
 from hourglass.reasons import Reason

@@ -13,7 +13,7 @@ from hourglass import __version__
 from hourglass.cli.commands import RootGroup
 from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.cli.common.output import enable_ascii_fallback, print_error
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.errors import HourglassError
 
 EXIT_INTERRUPTED = 130

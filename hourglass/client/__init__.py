@@ -13,8 +13,8 @@ Example:
 
 from hourglass.client.client import Client
 from hourglass.client.execution import Execution
-from hourglass.client.following import Result
-from hourglass.client.registering import Registration
+from hourglass.client.registration import Registration
+from hourglass.client.results import Result
 from hourglass.client.streaming import Streamed
 
 __all__ = ["Client", "Execution", "Registration", "Result", "Streamed"]

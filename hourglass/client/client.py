@@ -20,14 +20,14 @@ from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Spending
-from hourglass.client import registering
+from hourglass.client import registration as registering
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
 from hourglass.client.execution import Execution, phase_index_in, start
-from hourglass.client.following import Result, cursor_at_head, follow_results
-from hourglass.client.paying import resolve_account
-from hourglass.client.registering import Registration
+from hourglass.client.payments import resolve_account
+from hourglass.client.registration import Registration
 from hourglass.client.reports import SignedReport, fetch_signed_report
+from hourglass.client.results import Result, cursor_at_head, follow_results
 from hourglass.client.streaming import Streamed, verified_proofs
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries

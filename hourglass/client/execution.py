@@ -14,7 +14,7 @@ from hourglass.chain.results import result_of
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client.connection import Connection
-from hourglass.client.paying import FeeCallback, ignore_fee, prepare_fee_payment
+from hourglass.client.payments import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog

@@ -6,18 +6,18 @@ from dataclasses import replace
 from types import ModuleType
 
 import pytest
-from shared_chain import SharedChain
 from fee_vaults import PRICES, create, open_vault, set_schedule
+from shared_chain import SharedChain
 
+from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract
-from hourglass.chain.fees.vault import FeeVault, Price
-from hourglass.chain.calls import CallContract
-from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.fees.tokens import ERC20, Currency, balance_of, currency_of
-from hourglass.client.execution import start
+from hourglass.chain.fees.vault import FeeVault, Price
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.workflow.network_checks import PlannedRegistration
-from hourglass.client.registering import register
+from hourglass.client.execution import start
+from hourglass.client.registration import register
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest

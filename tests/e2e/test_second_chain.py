@@ -24,7 +24,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.client import Client
-from hourglass.client.registering import register
+from hourglass.client.registration import register
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.extensions.delivery.contracts.remote_deliveries import (

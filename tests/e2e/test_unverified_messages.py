@@ -18,7 +18,7 @@ from hourglass.chain.starting_event import find_starting_event
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.schedule.written import start_declared_schedules
+from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.extensions.schedules.contracts.port import Occurrence

@@ -16,8 +16,8 @@ from pydantic import BaseModel
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.config.given_settings import RawSettings
 from hourglass.cli.config.loading import check_settings, parse_raw_settings
+from hourglass.cli.config.raw_settings import RawSettings
 from hourglass.cli.devkit.call import parse_call
 from hourglass.cli.devkit.context import read_context
 from hourglass.errors import ConfigError

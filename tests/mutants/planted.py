@@ -141,7 +141,7 @@ MUTANTS = (
     Mutant(
         "a restarted agent trusts any journal",
         "however long the agent was away",
-        "agent/journal/trusted_time.py",
+        "agent/journal/freshness.py",
         "    if alive is not None and now - alive <= trusted_s:",
         "    if True:",
     ),

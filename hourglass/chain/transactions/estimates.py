@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS, ran_out_of_gas
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.transactions.usual_gas import GasEstimateCache
+from hourglass.chain.transactions.gas_cache import GasEstimateCache
 from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, as_bytes, as_number
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

@@ -16,7 +16,7 @@ from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.cli.keys.files import write_new
 
 app = typer.Typer()

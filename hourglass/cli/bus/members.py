@@ -9,7 +9,7 @@ from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId

@@ -9,17 +9,17 @@ from typing import Annotated
 
 import typer
 
+from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig, BusTlsConfig
 from hourglass.bus.secured_bus import NODES
 from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.server_settings import AUTHORITY
-from hourglass.bus.shown_certificate import earliest_certificate_expiry
 from hourglass.bus.tls_certificates import expiry_of
 from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
 from hourglass.cli.common.output import Format, Output, format_timestamp, show
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 

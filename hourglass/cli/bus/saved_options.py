@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.settings.types import StrictModel
 
 FILE = "init.yaml"

@@ -14,7 +14,7 @@ from hourglass.cli.common.completion import (
     execution_ids_from_logs,
     recent_starts_filter,
 )
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.errors import ChainError, ConfigError, DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.durations import has_unit, whole_seconds

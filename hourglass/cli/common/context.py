@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
 if TYPE_CHECKING:

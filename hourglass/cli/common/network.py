@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.trusted_files import (
     is_owned_by_user,
@@ -19,7 +19,7 @@ from hourglass.project.trusted_files import (
 if TYPE_CHECKING:
     from hourglass.chain.calls import SigningAccount
     from hourglass.cli.common.network_config import NetworkConfig
-    from hourglass.cli.config.given_settings import RawSettings
+    from hourglass.cli.config.raw_settings import RawSettings
 
 NETWORK_ENV_VAR = "HOURGLASS_NETWORK"
 DEFAULT_NETWORK_FILE = Path(".hourglass/network.yaml")

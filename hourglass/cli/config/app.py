@@ -16,7 +16,6 @@ from hourglass.chain.endpoints.urls import masked, socket_path
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.screen import Screen, out, print_note
-from hourglass.cli.config.given_settings import FileLocation, RawSettings
 from hourglass.cli.config.loading import check_settings, read_raw_node_settings
 from hourglass.cli.config.model_fields import (
     SettingPath,
@@ -25,6 +24,7 @@ from hourglass.cli.config.model_fields import (
     setting_name,
 )
 from hourglass.cli.config.models import NodeType, SettingsKind, load_settings_model
+from hourglass.cli.config.raw_settings import FileLocation, RawSettings
 from hourglass.cli.config.schema import build_schema
 
 EMPTY_VALUE_LABELS = {"null": "none", "[]": "empty", "{}": "empty"}

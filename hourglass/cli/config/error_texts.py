@@ -6,7 +6,6 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from hourglass.cli.config.given_settings import RawSettings, iter_strings
 from hourglass.cli.config.model_fields import (
     SettingPath,
     annotation_at,
@@ -15,6 +14,7 @@ from hourglass.cli.config.model_fields import (
     section_model,
     suggest_setting,
 )
+from hourglass.cli.config.raw_settings import RawSettings, iter_strings
 from hourglass.cli.config.variables import NESTING_SEPARATOR, variable_name
 
 MAX_REPORTED_ERRORS = 10

@@ -12,7 +12,7 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name
 from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries

@@ -11,9 +11,9 @@ from hourglass.chain.fees.tokens import ETHER, currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, format_timestamp, show_record
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text

@@ -10,8 +10,8 @@ from hourglass.chain.fees.tokens import currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.extensions.insurance.contract import creation_code
 
 

@@ -22,8 +22,8 @@ from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.cli.consumer.deploying import (
     ConsumedWorkflow,
     ConsumerDeployer,

@@ -16,9 +16,9 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, create_payer
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries

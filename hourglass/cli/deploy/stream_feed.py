@@ -21,8 +21,8 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
 from hourglass.common.keccak import keccak

@@ -13,9 +13,9 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -11,8 +11,8 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.devkit import deployment, releasing, supervisor
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (

@@ -8,8 +8,8 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.codec import load_contract
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     SCHEDULES,

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Literal
 
 from hourglass.bls.signatures import SecretKey, default_backend
-from hourglass.cli.common.refusals import unusable_key
+from hourglass.cli.common.usage_errors import unusable_key
 from hourglass.cli.devkit.context import DevkitOperator
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore

@@ -12,8 +12,8 @@ from typing import Any
 
 import yaml
 
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.cli.devkit.deployment import MACHINE, write_abi
 from hourglass.project.contract_addresses import CHAIN

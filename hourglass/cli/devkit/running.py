@@ -9,8 +9,8 @@ import yaml
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
 from hourglass.cli.devkit.keystores import find_keystore
 from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network

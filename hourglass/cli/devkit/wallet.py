@@ -17,8 +17,8 @@ from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.arguments import try_decode_hex
-from hourglass.cli.common.refusals import invalid_config, unusable_key
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config, unusable_key
 from hourglass.cli.devkit.context import DevkitChain
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
 

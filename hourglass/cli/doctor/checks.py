@@ -16,6 +16,7 @@ from hourglass.cli.doctor.chain import (
 )
 from hourglass.cli.doctor.clock import check_clock
 from hourglass.cli.doctor.contracts import CHECK_NAME, check_contract_versions
+from hourglass.cli.doctor.destination_chains import check_destination_chains
 from hourglass.cli.doctor.feeds import check_stream_feeds
 from hourglass.cli.doctor.handlers import check_workflows
 from hourglass.cli.doctor.journal import check_journal
@@ -29,7 +30,6 @@ from hourglass.cli.doctor.keys import (
 )
 from hourglass.cli.doctor.missing_settings import check_missing_contract_settings
 from hourglass.cli.doctor.operator_sets import check_operator_sets
-from hourglass.cli.doctor.other_chains import check_destination_chains
 from hourglass.cli.doctor.performer import check_performer
 from hourglass.cli.doctor.resources import (
     NodeResources,

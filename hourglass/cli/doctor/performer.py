@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 from agent.config import AgentConfig
 from agent.performers.config import PerformerConfig
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, fails, passes
 from hourglass.reasons import Reason

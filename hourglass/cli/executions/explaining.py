@@ -8,7 +8,7 @@ from typing import Any
 
 from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id, resolve_phase
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name
 from hourglass.cli.executions.delivery_states import DeliveryState, read_delivery_states
 from hourglass.cli.executions.open_records import find_task_attempt, open_records
 from hourglass.extensions.delivery.contracts.client import open_deliveries

@@ -12,7 +12,7 @@ from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.executions.recorder import record
 from hourglass.monitoring.status_client import build_request

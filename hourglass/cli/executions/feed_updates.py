@@ -6,9 +6,9 @@ This serves contracts that read the feed without submitting a signed value thems
 from dataclasses import dataclass
 
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.cli.common.refusals import unknown_name
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import unknown_name
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason

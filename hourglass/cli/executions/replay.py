@@ -22,8 +22,8 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network_if_any
 from hourglass.cli.common.output import Format, Output, show
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import unknown_name
 from hourglass.cli.common.screen import out
+from hourglass.cli.common.usage_errors import unknown_name
 from hourglass.cli.executions.export import read_recording
 from hourglass.errors import ChainError, ConfigError
 from hourglass.project.contract_addresses import CHAIN

@@ -21,8 +21,8 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.output import Format, Output, print_wrapped
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.deploy.stream_feed import select_stream_phase
 from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.client.connection import Connection

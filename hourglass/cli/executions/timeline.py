@@ -15,7 +15,7 @@ from hourglass.cli.common.arguments import parse_since, resolve_phase
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.output import Format, sanitize_for_terminal, show, styled
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name
 from hourglass.cli.executions.open_records import open_records
 from hourglass.errors import HourglassError
 from hourglass.records.answers import Source

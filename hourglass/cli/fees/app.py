@@ -19,8 +19,8 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.progress import await_with_progress, show_progress
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

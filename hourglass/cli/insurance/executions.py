@@ -25,7 +25,7 @@ async def start_insured_execution(
     Raises ConfigError(UNKNOWN_NAME) if no offer matches, and ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`.
     """
     # Import lazily, because the client package loads structlog.
-    from hourglass.client.paying import prepare_fee_payment
+    from hourglass.client.payments import prepare_fee_payment
 
     chain, fee_wei = payer.chain, 0
     cover = await EvmCover.find(chain)

@@ -16,7 +16,7 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show, show_record
-from hourglass.cli.common.refusals import invalid_config, unusable_key
+from hourglass.cli.common.usage_errors import invalid_config, unusable_key
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.keys.files import (
     KeyPair,
@@ -269,7 +269,7 @@ async def change(
     Ethereum. Each run performs the next possible step, and reports when to run the command again and when to give the
     node the new key.
     """
-    from hourglass.cli.keys.changing import rotate_key
+    from hourglass.cli.keys.rotation import rotate_key
 
     def password(confirm: bool = False) -> str:
         return _read_password(password_file, no_password, keystore, confirm)

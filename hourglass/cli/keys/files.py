@@ -11,7 +11,7 @@ from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config, unusable_key
+from hourglass.cli.common.usage_errors import invalid_config, unusable_key
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, kind_of, parse_scalar, read_keystore, write_keystore
 from hourglass.keystores.encryption import IV_BYTES, SALT_BYTES, parse

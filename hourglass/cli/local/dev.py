@@ -15,9 +15,9 @@ import typer
 from hourglass.cli.common.arguments import parse_assignments
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
-from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
@@ -168,7 +168,7 @@ async def _dev(
 
 async def _create_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> dict[str, set[str]]:
     """Create the schedules that the workflow files define, and return their addresses by workflow."""
-    from hourglass.cli.schedule.written import start_declared_schedules
+    from hourglass.cli.schedule.declared import start_declared_schedules
 
     schedules: dict[str, set[str]] = {}
     for spec in served:

@@ -10,8 +10,8 @@ from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import invalid_config, unusable_key
 from hourglass.cli.common.sending import Payer, create_sender
+from hourglass.cli.common.usage_errors import invalid_config, unusable_key
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address

@@ -10,7 +10,7 @@ from agent.journal.sqlite import Journal
 from hourglass.cli.common.arguments import parse_address_argument, read_file
 from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.keys.files import write_new
 
 SQLITE_HEADER = b"SQLite format 3\0"

@@ -18,7 +18,7 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, format_timestamp, show, show_record
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.speculation import round_name

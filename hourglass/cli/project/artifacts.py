@@ -8,7 +8,7 @@ from typing import Any
 
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.create2 import address_of_creation
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.project.foundry_output import foundry_output
 
 

@@ -13,7 +13,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import address_of_creation, deploy_once
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.abi_values import parse_value
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak

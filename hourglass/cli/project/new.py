@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.common.screen import out
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.project.contract_addresses import PROJECT
 
 TEMPLATES = Path(__file__).resolve().parents[2] / "templates"

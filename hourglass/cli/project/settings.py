@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.config.loading import check_settings, read_raw_settings
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner

@@ -11,11 +11,11 @@ from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
-from hourglass.cli.schedule.money import print_funding_warnings_for
+from hourglass.cli.schedule.funding import print_funding_warnings_for
 from hourglass.cli.schedule.rows import (
     schedule_details,
     schedule_row,

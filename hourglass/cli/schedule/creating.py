@@ -10,10 +10,10 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.cli.schedule.account import ScheduleAccount
-from hourglass.cli.schedule.money import print_funding_warnings
+from hourglass.cli.schedule.funding import print_funding_warnings
 from hourglass.cli.schedule.rows import schedule_row
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries

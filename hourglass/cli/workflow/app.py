@@ -26,8 +26,8 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.workflow.graph import graph
 from hourglass.errors import HourglassError
 
@@ -112,7 +112,7 @@ async def register(
     from hourglass.cli.project.changes import review_contracts
     from hourglass.cli.workflow.review import offline_findings, print_warnings
     from hourglass.cli.workflow.serving_operators import check_serving_operators
-    from hourglass.client.registering import register
+    from hourglass.client.registration import register
     from hourglass.extensions.delivery.contracts.consumers import deliveries_for
     from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
     from hourglass.project.workflow_files import load_workflow

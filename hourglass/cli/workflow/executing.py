@@ -10,9 +10,9 @@ from hourglass.chain.results import result_of
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import unknown_name
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import unknown_name
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start, wait_until_ended

@@ -22,9 +22,9 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.executions.status import fetch_network_approvals
 from hourglass.cli.insurance.executions import build_insured_cancel_call
 from hourglass.cli.workflow.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals

@@ -9,7 +9,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import read_storage_prices
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.devtools.bench.deliveries import DeliveryMeter
 from hourglass.devtools.bench.gas_meter import ETHER, KEYS, MAJOR_OPERATOR_COUNT, PHASE_FEE_WEI, GasMeter
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits

@@ -24,7 +24,7 @@ from hourglass.chain.calldata import calldata
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.http import Rpc, open_rpc
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.errors import ChainError
 from hourglass.project.workflow_files import load_workflow

@@ -13,8 +13,8 @@ from rich.progress import track
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.common.screen import err, out, print_note
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.devtools.simulator.campaign import CampaignTotals, replay_command, run_seeds, shrink_failure
 from hourglass.devtools.simulator.campaign import report as page
 from hourglass.devtools.simulator.invariants import Counts

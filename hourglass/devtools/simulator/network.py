@@ -44,9 +44,14 @@ from hourglass.devtools.simulator.crashes import (
     NodeRun,
     OutgoingMessages,
 )
+from hourglass.devtools.simulator.destination_chain import (
+    ByzantineRelayer,
+    SimulatedDestinationChain,
+    destination_consumers,
+)
+from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.devtools.simulator.node import CrashableChain, EndpointFaults, NodeRunner, SimulatedNode, Trace
-from hourglass.devtools.simulator.opponents import EconomicAttackers
 from hourglass.devtools.simulator.plan import (
     ECONOMIC_ATTACKS,
     FaultKind,
@@ -57,11 +62,6 @@ from hourglass.devtools.simulator.plan import (
     stakes,
 )
 from hourglass.devtools.simulator.schedules import SimulatedSchedules
-from hourglass.devtools.simulator.second_chain import (
-    ByzantineRelayer,
-    SimulatedDestinationChain,
-    destination_consumers,
-)
 from hourglass.devtools.simulator.slow_performer import SlowPerformer
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,

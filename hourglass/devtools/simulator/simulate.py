@@ -10,12 +10,12 @@ from typing import Any
 
 import structlog
 
+from hourglass.devtools.simulator.destination_chain import SimulatedDestinationChain
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import Counts
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import InjectedFault, Plan, brief_faults, schedule
 from hourglass.devtools.simulator.schedules import SimulatedSchedules
-from hourglass.devtools.simulator.second_chain import SimulatedDestinationChain
 from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
 from hourglass.workflow.identifiers import ExecutionId

@@ -8,8 +8,8 @@ import pytest
 from secured_bus import ALICE, ELECTION_S, agent, aggregator, cluster, request, secured_bus
 from typer.testing import CliRunner
 
+from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.server_files import ServerFiles
-from hourglass.bus.shown_certificate import earliest_certificate_expiry
 from hourglass.cli.app import app
 from hourglass.cli.bus.saved_options import BusOptions, save_options
 from hourglass.errors import ConfigError

@@ -18,8 +18,8 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.context import Context
+from hourglass.cli.doctor.destination_chains import check_destination_chains
 from hourglass.cli.doctor.feeds import check_stream_feeds
-from hourglass.cli.doctor.other_chains import check_destination_chains
 from hourglass.cli.doctor.resources import NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.errors import ChainError, HourglassError

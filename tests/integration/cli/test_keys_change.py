@@ -15,7 +15,7 @@ from transported_tables import SET, WHICH, Member, Transported, keys, operator
 from hourglass.bls.signatures import SecretKey
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format
-from hourglass.cli.keys.changing import rotate_key
+from hourglass.cli.keys.rotation import rotate_key
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 

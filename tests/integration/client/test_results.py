@@ -85,7 +85,7 @@ async def test_results_of_earlier_versions_count_too(world: ChainUnderTest) -> N
 async def test_a_cursor_of_another_chain_is_refused(
     world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("hourglass.client.following.CURSOR_CATCH_UP_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("hourglass.client.results.CURSOR_CATCH_UP_TIMEOUT_S", 0.1)
     async with client_of(world) as client:
         with pytest.raises(ConfigError, match="at block 1000000, but the head block is"):
             await anext(client.results(oracle, agree, after="1:1000000:"))

@@ -10,8 +10,8 @@ from effort import PATIENCE
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
 from aggregator.attempt.timings import ResponseTimes
-from aggregator.console.answer_chart import ResponseChart, build_chart
 from aggregator.console.formats import OperatorNames, percent, seconds
+from aggregator.console.response_chart import ResponseChart, build_chart
 from hourglass.records.status_answers import tally_snapshot
 
 NAMES = OperatorNames({str(samples.OPERATORS[0]): "north"})

@@ -14,14 +14,14 @@ from hourglass.chain.endpoints.advice import AdvisedRequests, advised
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
-from hourglass.extensions.delivery.contracts.recent_views import ViewCache
 from hourglass.extensions.delivery.contracts.reports_port import (
-    DeliverReport,
     ConsumerRegistration,
-    RemoteLimits,
+    DeliverReport,
     RemoteDeliveriesConfig,
+    RemoteLimits,
 )
 from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
+from hourglass.extensions.delivery.contracts.view_cache import ViewCache
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     Address,
@@ -130,7 +130,9 @@ class EvmRemoteDeliveries(DeployedContract):
 
 
 @asynccontextmanager
-async def open_remote_deliveries(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
+async def open_remote_deliveries(
+    config: ChainConfig, monotonic: bool = False
+) -> AsyncIterator[EvmRemoteDeliveries]:
     """Open a client for the contract at `config.state_machine`, without sending a request.
 
     CLI commands pass `monotonic=True`.

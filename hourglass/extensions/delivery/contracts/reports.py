@@ -12,8 +12,8 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
-from hourglass.extensions.delivery.contracts.recent_views import ViewCache
-from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet, ConsumerRegistration
+from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
+from hourglass.extensions.delivery.contracts.view_cache import ViewCache
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,

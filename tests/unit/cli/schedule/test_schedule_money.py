@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.cli.schedule.money import funding_warnings
+from hourglass.cli.schedule.funding import funding_warnings
 from hourglass.extensions.schedules.contracts.port import Limits
 
 GWEI, ETHER = 10**9, 10**18

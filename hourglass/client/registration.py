@@ -11,7 +11,7 @@ from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.registration import match_storage, require_hash_storage
 from hourglass.chain.registration import register as register_next
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.client.paying import FeeCallback, ignore_fee, prepare_fee_payment
+from hourglass.client.payments import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import set_consumers

@@ -6,7 +6,7 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.sending import quiet_payer
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
-from hourglass.client.registering import register
+from hourglass.client.registration import register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_for
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
 from hourglass.workflow.authoring import Workflow

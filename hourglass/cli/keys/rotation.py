@@ -17,8 +17,8 @@ from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, format_timestamp, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.refusals import unusable_key
 from hourglass.cli.common.sending import create_sender
+from hourglass.cli.common.usage_errors import unusable_key
 
 DAY_S = 86_400
 
