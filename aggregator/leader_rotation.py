@@ -146,7 +146,8 @@ SESSION_RETRY_POLICY = RetryPolicy(initial_backoff_s=1.0, max_backoff_s=1.0, max
 
 
 def backoff_s(failures: int, first_s: float, longest_s: float) -> float:
-    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at `max_duration_s`."""
+    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at
+    `max_duration_s`."""
     return float(min(first_s * 2 ** min(max(failures - 1, 0), 64), longest_s))
 
 

@@ -98,8 +98,10 @@ BALANCE = define_metric("balance_ether", GAUGE, "Balance of the aggregator's acc
 PARTICIPATION = define_metric(
     "operator_participation_ratio",
     GAUGE,
-    f"The share of recent phases that an operator signed, including late signatures. It covers the latest {PARTICIPATION_WINDOW} "
-    f"phases with any signature in each of the operator's sets, and needs at least {MIN_PHASE_SAMPLES}. Operators that left "
+    "The share of recent phases that an operator signed, including late signatures. It covers the latest "
+    f"{PARTICIPATION_WINDOW} "
+    f"phases with any signature in each of the operator's sets, and needs at least {MIN_PHASE_SAMPLES}. "
+    "Operators that left "
     "the set are omitted, as are speculative phases that the operator could not sign.",
     "operator",
 )

@@ -104,7 +104,8 @@ class ResponseCollector:
     decision: Decision | None = None
     observations: dict[Address, SignedObservation] = field(default_factory=dict)
     rejections: dict[Address, Reason] = field(default_factory=dict)
-    """The reason why each operator's response is missing or was rejected. `is_more_informative` decides which is kept."""
+    """The reason why each operator's response is missing or was rejected. `is_more_informative` decides which is
+    kept."""
     double_signers: set[Address] = field(default_factory=set)
     """Operators proven to have signed two results across rounds. Their signatures still count."""
     signed_stale_forecast: set[Address] = field(default_factory=set)

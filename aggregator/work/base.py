@@ -72,7 +72,8 @@ class Work(ABC, Generic[D]):
         """Return the pending items according to chain state, most urgent first, including those in flight."""
 
     def ready_at(self, item: D) -> float:
-        """Return the event loop time at which this node's turn for the item starts. See `LeaderRotation.turn_starts_at`."""
+        """Return the event loop time at which this node's turn for the item starts. See
+        `LeaderRotation.turn_starts_at`."""
         return item.progress.since
 
     @abstractmethod

@@ -9,8 +9,8 @@ operators sign those phases immediately, and the execution's certificates are su
 A forecast fails if another certificate is mined first, or a new operator table is pinned. The phase that started
 differently then runs normally, the speculation that depends on it is discarded, and its new certificate starts
 speculation again. An operator signs each speculative round once, so a handler phase whose round was used for the failed
-forecast is requested in the next round (`SPECULATIVE_HANDLER_ROUNDS`). A COORDINATION phase has one round per aggregator, and
-waits for its on-chain start if that round was used.
+forecast is requested in the next round (`SPECULATIVE_HANDLER_ROUNDS`). A COORDINATION phase has one round per
+aggregator, and waits for its on-chain start if that round was used.
 """
 
 import asyncio
@@ -289,7 +289,8 @@ class SpeculativeExecutor:
     def on_session_failed(self, terms: AttemptContext, is_unsuited: bool) -> None:
         """Clean up after a speculative session ended without a certificate.
 
-        If `is_speculation_unsupported` is True, the operators cannot run this phase speculatively, and speculation for it backs off.
+        If `is_speculation_unsupported` is True, the operators cannot run this phase speculatively, and speculation
+        for it backs off.
         """
         execution_id, index = terms.slot.execution_id, terms.slot.phase_index
         execution = self.source.history.executions.get(execution_id)

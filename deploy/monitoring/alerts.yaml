@@ -9,8 +9,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
-          description: "Check that its process runs, and read the end of its log."
+          summary: "{{ $labels.instance }} is not responding."
+          description: "Check that the node's process is running, and read the end of its log."
 
       - alert: HourglassNodeNotReady
         expr: >-
@@ -19,7 +19,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not ready: its check `{{ $labels.check }}` fails."
-          description: "`hourglass health URL` says why, and what to do."
+          description: "Run `hourglass health URL` to see the cause and how to fix it."
 
       - alert: HourglassOperatorNotCounted
         expr: >-
@@ -27,8 +27,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not count in operator set {{ $labels.operator_set }}."
-          description: "The set's newest table lacks the operator, or has another key. `hourglass doctor` shows the difference from the registration. After a new registration, wait for the next table."
+          summary: "The signatures of {{ $labels.instance }} do not count in operator set {{ $labels.operator_set }}."
+          description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. After a new registration, wait for the next table."
 
       - alert: HourglassThresholdAtRisk
         expr: >-
@@ -36,8 +36,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The stake that signs in operator set {{ $labels.operator_set }} is barely enough."
-          description: "{{ $value | humanizePercentage }} of the set's stake signs. If more operators fail, phases time out: find out which ones are silent."
+          summary: "The participating stake in operator set {{ $labels.operator_set }} is close to or below the threshold."
+          description: "{{ $value | humanizePercentage }} of the operator set's stake is signing. If more operators fail, phases will time out. Find out which operators are not responding."
 
       - alert: HourglassPhaseAtRisk
         expr: >-
@@ -46,7 +46,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} open phases may miss their threshold."
-          description: "`hourglass status` shows who has not signed, and why."
+          description: "Run `hourglass status` to see which operators have not signed, and why."
 
       - alert: HourglassOperatorSilent
         expr: >-
@@ -54,16 +54,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Operator {{ $labels.operator }} signs hardly any phase."
-          description: "Its agent is down, cut off or refuses: `hourglass status` shows the reason."
+          summary: "Operator {{ $labels.operator }} signs fewer than 10% of phases."
+          description: "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason."
 
       - alert: HourglassOperatorFloods
         expr: >-
           increase(hourglass_aggregator_operator_ignored_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Operator {{ $labels.operator }} sends so much that {{ $labels.instance }} ignores it for a while."
-          description: "The other operators' answers go on. Have this one look for a loop or a stolen key. docs/operators/secure-the-bus.md#flood-protection says how to keep it off the bus."
+          summary: "{{ $labels.instance }} is temporarily ignoring operator {{ $labels.operator }}, which sends too many messages."
+          description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection."
 
       - alert: HourglassTableGoingStale
         expr: >-
@@ -72,7 +72,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}."
-          description: "After that no phase of this set can start. Ask for a new stake table on this chain."
+          description: "Once the table is stale, no phase of this operator set can start. Request an operator table update on this chain."
 
       - alert: HourglassBalanceLow
         expr: >-
@@ -81,23 +81,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The account of {{ $labels.instance }} has {{ $value }} ether left."
-          description: "Send ether to it: without, the aggregator cannot submit results."
+          description: "Fund the account. Without ether, the aggregator cannot submit results."
 
       - alert: HourglassStrangersCapped
         expr: >-
           increase(hourglass_aggregator_transactions_total{outcome=~"strangers_capped"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} pays for no more free executions of strangers today."
-          description: "Everybody else's go on. docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions says whom this affects, and what to do."
+          summary: "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions."
+          description: "Sponsored and paid executions continue. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
 
       - alert: HourglassDeliveryGivenUp
         expr: >-
           increase(hourglass_aggregator_deliveries_given_up_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gave up the delivery of a result to a consumer contract."
-          description: "`hourglass status EXECUTION` shows the contract's error. `hourglass workflow deliver` tries again."
+          summary: "{{ $labels.instance }} abandoned the delivery of a result to a consumer contract."
+          description: "`hourglass status EXECUTION` shows the contract's error. Retry with `hourglass workflow deliver`."
 
       - alert: HourglassOtherChainWaits
         expr: >-
@@ -105,8 +105,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Results have been waiting for {{ $value | humanizeDuration }} to take effect on chain {{ $labels.chain }}."
-          description: "`hourglass status EXECUTION` shows why: the chain's endpoint, its stake table, the account's ether there, or operators that do not sign."
+          summary: "Results have been waiting {{ $value | humanizeDuration }} for delivery to chain {{ $labels.chain }}."
+          description: "`hourglass status EXECUTION` shows the cause. Check the destination chain's RPC endpoint, its operator table, the aggregator's balance on that chain, and whether operators are signing."
 
       - alert: HourglassFeedStands
         expr: >-
@@ -114,8 +114,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} feeds on chain {{ $labels.chain }} do not get their streams' values."
-          description: "`hourglass status EXECUTION` shows why: the feed's error, its gas limit, or the account's ether there."
+          summary: "Updates of {{ $value }} stream feeds on chain {{ $labels.chain }} are failing."
+          description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
 
       - alert: HourglassScheduleStands
         expr: >-
@@ -124,7 +124,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} schedules cannot start an execution that is due."
-          description: "Most often a deposit is used up. `hourglass schedule list` shows which, and `hourglass schedule show` why."
+          description: "The usual cause is an empty deposit. `hourglass schedule list` shows the affected schedules, and `hourglass schedule show` shows the cause."
 
       - alert: HourglassScheduleRunsDry
         expr: >-
@@ -132,8 +132,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The deposit of schedule {{ $labels.schedule }} lasts only {{ $value | humanizeDuration }}."
-          description: "After that it starts nothing. Its owner, {{ $labels.owner }}, can add ether with `hourglass schedule deposit`."
+          summary: "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}."
+          description: "Without a deposit, the schedule cannot start executions. Its owner, {{ $labels.owner }}, can add ether with `hourglass schedule deposit`."
 
       - alert: HourglassClockWrong
         expr: >-
@@ -142,7 +142,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of the bus server's."
-          description: "Set it, and use NTP. If every node says so, set the bus server's. A wrong clock makes blocks look old and certificates expired."
+          description: "Synchronize the node's clock with NTP. If every node reports this alert, fix the bus server's clock instead. With a wrong clock, blocks appear stale and certificates appear expired."
 
       - alert: HourglassChainLags
         expr: >-
@@ -150,8 +150,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The newest block that {{ $labels.instance }} sees is {{ $value | humanizeDuration }} old."
-          description: "Its endpoint has stopped or lags: use another one, or several."
+          summary: "The head block that {{ $labels.instance }} sees is {{ $value | humanizeDuration }} old."
+          description: "The node's RPC endpoint has stalled or is lagging. Switch to another endpoint, or configure several."
 
       - alert: HourglassEventsLag
         expr: >-
@@ -159,8 +159,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} blocks behind its endpoint, confirmations not counted."
-          description: "It is still reading old blocks, or the endpoint refuses its requests for events: see its log."
+          summary: "Event processing on {{ $labels.instance }} is {{ $value }} blocks behind its RPC endpoint, excluding confirmations."
+          description: "The node is still catching up, or the RPC endpoint is rejecting its log requests. Check the node's log."
 
       - alert: HourglassNodeStops
         expr: >-
@@ -168,16 +168,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} stops again and again, for up to {{ $value | humanizeDuration }}."
-          description: "All its phases wait meanwhile. Give its machine more CPU, and look for programs that request its pages or metrics without a pause."
+          summary: "The event loop of {{ $labels.instance }} repeatedly stalls for up to {{ $value | humanizeDuration }}."
+          description: "All of the node's phases are delayed during a stall. Give the machine more CPU, and check for clients that poll the node's pages or metrics continuously."
 
       - alert: HourglassBusFull
         expr: >-
           increase(hourglass_agent_refusals_total{reason=~"bus_full"}[5m]) > 0 or increase(hourglass_aggregator_refusals_total{reason=~"bus_full"}[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The bus stores nothing that {{ $labels.instance }} sends."
-          description: "Make room on the server's disk, or raise `max_file_store`. Then restart the server: until then it stores nothing."
+          summary: "The message bus is out of storage and rejects messages from {{ $labels.instance }}."
+          description: "Free disk space on the NATS server, or raise `max_file_store`. Then restart the server, which stores no messages until it is restarted."
 
       - alert: HourglassBusLags
         expr: >-
@@ -185,8 +185,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} loses messages: {{ $labels.reason }}."
-          description: "They are sent again. docs/reasons.md says what to do about this reason."
+          summary: "{{ $labels.instance }} is losing messages: {{ $labels.reason }}."
+          description: "Lost messages are resent. Look up the reason code in docs/reasons.md for advice."
 
       - alert: HourglassBusCertificateExpires
         expr: >-
@@ -194,8 +194,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of the bus expires in {{ $value | humanizeDuration }}, as {{ $labels.instance }} sees it."
-          description: "After that no node can connect. Whoever runs the bus renews it with `hourglass bus renew`."
+          summary: "{{ $labels.instance }} reports that a TLS certificate of the bus expires in {{ $value | humanizeDuration }}."
+          description: "Nodes cannot connect after the certificate expires. The bus administrator can renew it with `hourglass bus renew`."
 
       - alert: HourglassEvidenceFound
         expr: >-
@@ -203,12 +203,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has evidence that an operator signed two results for one slot."
-          description: "`GET /evidence` returns it. docs/developers/slashing-and-rewards.md says what you can do with it."
+          description: "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it."
 
       - alert: HourglassWouldEquivocate
         expr: >-
           increase(hourglass_agent_refusals_total{reason=~"would_equivocate"}[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} was asked to sign a second result for one slot, and refused."
-          description: "Nothing is lost, but its handler is not deterministic, or somebody else has its key. Find out which before it signs again."
+          summary: "{{ $labels.instance }} refused to sign a second result for the same slot (double-signing)."
+          description: "Slashing protection prevented the signature. Either the handler is not deterministic or someone else has the operator's key. Find out which before the agent signs again."

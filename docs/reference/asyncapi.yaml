@@ -3,17 +3,17 @@ asyncapi: 3.0.0
 info:
   title: 'Hourglass Workflow: the bus'
   version: '1'
-  description: 'What operators'' agents and aggregators say to each other on NATS. The operations are an agent''s;
-    an aggregator''s are the reverse. A message is one msgpack map of at most 1,048,576 bytes. Bytes are msgpack''s
-    `bin`: where a schema has a string of the format `binary`, its lengths count bytes. What is signed, and in which
-    order all this happens: docs/protocol.md.'
+  description: The messages that operators' agents and aggregators exchange over NATS. Operations are described
+    from the agent's side; for an aggregator, swap send and receive. Each message is one msgpack map of at most
+    1,048,576 bytes. A string with the format `binary` is a msgpack `bin`, and its length limits count bytes. See
+    docs/protocol.md for the signed digests and the message order.
   license:
     name: MIT
 defaultContentType: application/msgpack
 channels:
   phase:
     address: phase.{set}.{execution}.{phase}
-    description: Kept by the stream PHASES for 24 hours.
+    description: The stream PHASES retains these messages for 24 hours.
     messages:
       phase_request:
         $ref: '#/components/messages/phase_request'
@@ -28,7 +28,7 @@ channels:
         $ref: '#/components/parameters/phase'
   task:
     address: task.{set}.{task}
-    description: Kept by the stream PHASES for 24 hours.
+    description: The stream PHASES retains these messages for 24 hours.
     messages:
       phase_request:
         $ref: '#/components/messages/phase_request'
@@ -39,7 +39,7 @@ channels:
         $ref: '#/components/parameters/task'
   propose:
     address: propose.{set}.{execution}.{phase}
-    description: Kept by the stream PHASES for 24 hours.
+    description: The stream PHASES retains these messages for 24 hours.
     messages:
       proposal:
         $ref: '#/components/messages/proposal'
@@ -52,7 +52,7 @@ channels:
         $ref: '#/components/parameters/phase'
   tick:
     address: tick.{set}.{execution}.{phase}
-    description: Kept by the stream PHASES for 24 hours.
+    description: The stream PHASES retains these messages for 24 hours.
     messages:
       tick_certificate:
         $ref: '#/components/messages/tick_certificate'
@@ -65,7 +65,7 @@ channels:
         $ref: '#/components/parameters/phase'
   series:
     address: series.{set}.{execution}.{phase}
-    description: Kept by the stream PHASES for 24 hours.
+    description: The stream PHASES retains these messages for 24 hours.
     messages:
       series_proposal:
         $ref: '#/components/messages/series_proposal'
@@ -78,7 +78,7 @@ channels:
         $ref: '#/components/parameters/phase'
   observe:
     address: observe.{set}.{execution}.{phase}.{operator}
-    description: Kept by the stream RESPONSES for 24 hours.
+    description: The stream RESPONSES retains these messages for 24 hours.
     messages:
       observation:
         $ref: '#/components/messages/observation'
@@ -93,7 +93,7 @@ channels:
         $ref: '#/components/parameters/operator'
   attest:
     address: attest.{set}.{execution}.{phase}.{operator}
-    description: Kept by the stream RESPONSES for 24 hours.
+    description: The stream RESPONSES retains these messages for 24 hours.
     messages:
       attestation:
         $ref: '#/components/messages/attestation'
@@ -108,7 +108,7 @@ channels:
         $ref: '#/components/parameters/operator'
   refuse:
     address: refuse.{set}.{execution}.{phase}.{operator}
-    description: Kept by the stream RESPONSES for 24 hours.
+    description: The stream RESPONSES retains these messages for 24 hours.
     messages:
       refusal:
         $ref: '#/components/messages/refusal'
@@ -176,14 +176,14 @@ components:
     phase_request:
       name: phase_request
       title: PhaseRequest
-      summary: Work this phase attempt and answer, or answer again. It carries the inputs; the chain has their hash.
+      summary: Requests agents to execute a phase attempt and respond, or to resend their response. It carries the
+        inputs, which agents verify against the on-chain hash.
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -193,10 +193,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: phase_request
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -221,54 +221,53 @@ components:
               inputs_hash:
                 allOf:
                 - $ref: '#/components/schemas/word'
-                description: A task has the hash of a phase with its payload and no dependencies.
+                description: The hash of the inputs. For a task, it is computed as for a phase with the same payload
+                  and no dependencies.
               payload:
                 allOf:
                 - $ref: '#/components/schemas/payload'
-                description: 'The workflow''s or task''s input: at most 8,192 bytes for an execution, more for a
-                  task.'
+                description: The input of the execution (at most 8,192 bytes) or of the task (at most 131,072 bytes).
               dependency_results:
                 allOf:
                 - $ref: '#/components/schemas/dependency_results'
-                description: The results of the phases it depends on, in the definition's order; none for a phase
-                  that ended without one.
+                description: The results of the phase's dependencies, in definition order. The result is nil for
+                  a phase that ended without one.
               trigger_data:
                 allOf:
                 - $ref: '#/components/schemas/trigger_data'
-                description: The data with which a source opened the phase's gate.
+                description: The data that a trigger source supplied when it triggered the phase.
               wanted:
                 type: array
                 items:
                   $ref: '#/components/schemas/address'
                 maxItems: 1024
-                description: 'The operators that should answer; empty: all.'
+                description: The operators that should respond. An empty list means all operators.
               aggregator:
                 allOf:
                 - $ref: '#/components/schemas/address'
-                description: The sender, for logs only.
+                description: The sending aggregator's address, used only for logs.
               certified:
                 allOf:
                 - $ref: '#/components/schemas/phase_certificates'
-                description: 'The certificates that will start this phase once the chain has taken them, in order:
-                  it is to be signed ahead of that. None: the chain has started it.'
+                description: 'For speculative execution: the unmined certificates that will start this phase, in
+                  submission order. Absent if the phase has already started on-chain.'
               round:
                 oneOf:
                 - $ref: '#/components/schemas/uint32_field'
                 - type: 'null'
-                description: 'With `certified`: the speculative round in which to sign a handler''s result, after
-                  a failed forecast has used up the earlier ones. None: the first.'
+                description: 'For speculative execution: the round in which to sign a handler''s result, if failed
+                  speculation has used up the earlier rounds. Absent means the first speculative round.'
     report_request:
       name: report_request
       title: ReportRequest
-      summary: Sign what another chain is to be told of this phase's result. The answer is an attestation in the
-        same slot.
+      summary: Requests agents to sign a cross-chain report of a phase's result. The response is an attestation
+        in the same slot.
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -278,10 +277,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: report_request
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -298,7 +297,8 @@ components:
               slot:
                 allOf:
                 - $ref: '#/components/schemas/observation_slot'
-                description: The report's slot, which names the stake table by which the other chain judges.
+                description: The report's slot, which includes the reference timestamp of the operator table that
+                  the destination chain uses.
               operator_set:
                 allOf:
                 - $ref: '#/components/schemas/operator_set'
@@ -306,7 +306,7 @@ components:
                 type: integer
                 minimum: 0
                 maximum: 18446744073709551615
-                description: The other chain.
+                description: The ID of the destination chain.
               execution_id:
                 allOf:
                 - $ref: '#/components/schemas/word'
@@ -317,32 +317,33 @@ components:
                 type: integer
                 minimum: 0
                 maximum: 18446744073709551615
-                description: The execution's number, counted from 1. The execution's id proves it.
+                description: The execution's sequence number, starting at 1. Agents verify it against the execution
+                  ID.
               result:
                 allOf:
                 - $ref: '#/components/schemas/result'
-                description: The phase's result, of which the chain may have the hash only.
+                description: The phase's result. It is included because the chain may store only its hash.
               wanted:
                 type: array
                 items:
                   $ref: '#/components/schemas/address'
                 maxItems: 1024
-                description: 'The operators that should answer; empty: all.'
+                description: The operators that should respond. An empty list means all operators.
               aggregator:
                 allOf:
                 - $ref: '#/components/schemas/address'
-                description: The sender, for logs only.
+                description: The sending aggregator's address, used only for logs.
     proposal:
       name: proposal
       title: Proposal
-      summary: 'Agree on the result of these observations. It names no value: every agent computes it.'
+      summary: 'Proposes a set of observations to reduce. It contains no result: each agent computes the result
+        itself.'
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -352,10 +353,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: proposal
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -391,18 +392,19 @@ components:
               certified:
                 allOf:
                 - $ref: '#/components/schemas/phase_certificates'
-                description: The certificates that will start the phase, as in a request.
+                description: 'For speculative execution: the unmined certificates that will start the phase, as
+                  in a phase request.'
     tick_certificate:
       name: tick_certificate
       title: TickCertificate
-      summary: A tick of a CONTINUOUS phase has its quorum. Agents keep it, so that no series can omit the tick.
+      summary: Announces that a tick of a CONTINUOUS phase reached quorum. Agents store it so that no series omits
+        the tick.
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -412,10 +414,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: tick_certificate
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -427,7 +429,7 @@ components:
               slot:
                 allOf:
                 - $ref: '#/components/schemas/observation_slot'
-                description: The slot of the series, tick 0.
+                description: The slot of the whole series (tick 0).
               operator_set:
                 allOf:
                 - $ref: '#/components/schemas/operator_set'
@@ -440,14 +442,14 @@ components:
     series_proposal:
       name: series_proposal
       title: SeriesProposal
-      summary: Agree on the series of these certified ticks; every other tick up to the last was missed.
+      summary: Proposes the final series of a CONTINUOUS phase. Ticks that are not listed as certified count as
+        missed.
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -457,10 +459,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: series_proposal
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -475,7 +477,7 @@ components:
               slot:
                 allOf:
                 - $ref: '#/components/schemas/slot'
-                description: Tick 0, and the round.
+                description: The slot of the whole series (tick 0), with the proposal's round.
               operator_set:
                 allOf:
                 - $ref: '#/components/schemas/operator_set'
@@ -492,7 +494,7 @@ components:
                 items:
                   $ref: '#/components/schemas/certified_tick'
                 maxItems: 168
-                description: The certified ticks, in rising order.
+                description: The certified ticks, in ascending order.
               aggregator:
                 allOf:
                 - $ref: '#/components/schemas/address'
@@ -503,14 +505,13 @@ components:
     observation:
       name: observation
       title: Observation
-      summary: This operator's observation, under its own signature.
+      summary: An operator's signed observation.
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -520,10 +521,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: observation
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -547,14 +548,13 @@ components:
     attestation:
       name: attestation
       title: Attestation
-      summary: One operator's signature over one result.
+      summary: An operator's signature over a result.
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -564,10 +564,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: attestation
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -597,23 +597,22 @@ components:
               result:
                 allOf:
                 - $ref: '#/components/schemas/attested'
-                description: 'The signed bytes: at most 16,384 bytes for a phase; for a tick its value, in the series''
-                  encoding.'
+                description: 'The signed result: at most 16,384 bytes for a phase. For a tick, it is the tick''s
+                  value in the series encoding.'
               signature:
                 allOf:
                 - $ref: '#/components/schemas/signature'
-                description: 64 bytes, a G1 point, or 65 by a key of an ECDSA operator set. Unchecked.
+                description: 'The unverified signature: a 64-byte G1 point for BN254, or 65 bytes for ECDSA.'
     refusal:
       name: refusal
       title: Refusal
-      summary: Why this operator does not sign. It is not binding.
+      summary: 'Reports why an operator does not sign. A refusal is not binding: the operator may still sign later.'
       headers:
         type: object
         properties:
           traceparent:
             type: string
-            description: 'Where the sender''s work stands in the execution''s trace: W3C Trace Context. A hint,
-              and optional.'
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
       payload:
         type: object
         required:
@@ -623,10 +622,10 @@ components:
         properties:
           v:
             const: 1
-            description: The protocol's version.
+            description: The protocol version.
           t:
             const: refusal
-            description: The kind of message.
+            description: The message type.
           b:
             type: object
             required:
@@ -648,7 +647,7 @@ components:
               reason_code:
                 type: string
                 maxLength: 64
-                description: One of the reason codes, or one of a later release.
+                description: The reason code. A later release may send codes that the receiver does not know.
               detail:
                 type: string
                 maxLength: 256
@@ -886,12 +885,15 @@ components:
       maxItems: 5
   parameters:
     set:
-      description: 'The operator set: its AVS''s address as 40 lower-case hexadecimal digits, a hyphen, its number.'
+      description: 'The operator set: the AVS address as 40 lower-case hexadecimal digits, a hyphen, and the operator
+        set ID.'
     execution:
-      description: 'The execution''s id, or a report''s: 64 lower-case hexadecimal digits.'
+      description: The execution ID or report ID, as 64 lower-case hexadecimal digits.
     task:
-      description: 'The task''s hash: 64 lower-case hexadecimal digits.'
+      description: The task hash, as 64 lower-case hexadecimal digits.
     phase:
-      description: The phase's index, decimal; of a report's request, and of answers about reports and tasks, 0.
+      description: The phase index in decimal. It is 0 for report requests, and for responses about reports and
+        tasks.
     operator:
-      description: 'Who answers: 40 lower-case hexadecimal digits. Bus permissions keep others from it.'
+      description: The responding operator's address, as 40 lower-case hexadecimal digits. Bus permissions prevent
+        other nodes from publishing under this address.

@@ -139,7 +139,10 @@ class NatsConnection:
                 if reason_of(error) not in TRANSIENT_REASONS:
                     raise BusError(reason_of(error), describe(error)) from error
             if clock() + RETRY_S >= deadline:
-                detail = f"{strip_credentials(self.config.url)}: {describe(last_error) if last_error else 'no answer in time'}"
+                detail = (
+                    f"{strip_credentials(self.config.url)}: "
+                    f"{describe(last_error) if last_error else 'no answer in time'}"
+                )
                 raise BusError(reason_of(last_error), detail) from last_error
             await asyncio.sleep(RETRY_S)
 

@@ -78,7 +78,8 @@ def check_addresses_match_chain(data: bytes, chain_id: int) -> None:
             continue
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"The workflow was loaded for chain {lookup_chain_id}, where {name!r} is {address}, but this is chain {chain_id}: "
+            f"The workflow was loaded for chain {lookup_chain_id}, where {name!r} is {address}, but this "
+            f"is chain {chain_id}: "
             f"set {CHAIN}={chain_id} before the program imports the workflow.",
         )
 

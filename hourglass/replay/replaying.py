@@ -229,8 +229,10 @@ def _check_decision(attempt: RecordedAttempt, decided: ReplayedDecision | None) 
         )
     total, threshold = attempt.terms.table.total_weights[0], attempt.terms.phase.consensus_threshold
     summary = (
-        f"{format_result(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of {total} stake where "
-        f"{f'{threshold * 100 / FULL_BASIS_POINTS:g} %' if threshold else 'any'} are needed, after {decided.after_s:.2f} s"
+        f"{format_result(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of "
+        f"{total} stake where "
+        f"{f'{threshold * 100 / FULL_BASIS_POINTS:g} %' if threshold else 'any'} are needed, after "
+        f"{decided.after_s:.2f} s"
     )
     if completed is None:
         return gap(

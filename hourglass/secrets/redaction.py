@@ -121,7 +121,8 @@ def _redact_url(url: re.Match[str]) -> str:
     path, fragment, _ = path.partition("#")
     segments = (segment if PLAIN_SEGMENT.fullmatch(segment) else REDACTED for segment in path.split("/"))
     shown = f"{REDACTED}@{host}" if credentials else host
-    return f"{scheme}://{shown}{'/'.join(segments)}{f'?{REDACTED}' if query else ''}{f'#{REDACTED}' if fragment else ''}"
+    suffix = (f"?{REDACTED}" if query else "") + (f"#{REDACTED}" if fragment else "")
+    return f"{scheme}://{shown}{'/'.join(segments)}{suffix}"
 
 
 def _split_authority(rest: str) -> tuple[str, str]:

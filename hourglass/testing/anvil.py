@@ -212,7 +212,8 @@ def cached_anvil() -> str:
     if npm is None:
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, {MANUAL_INSTALL_HINT}.",
+            "Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, "
+            f"{MANUAL_INSTALL_HINT}.",
         )
     sys.stderr.write(
         f"Installing anvil {VERSION}, the local chain, with npm into {folder}. This is done once.\n"

@@ -129,7 +129,8 @@ class EndpointPool:
     async def request(self, method: str, *parameters: Any) -> Any:
         """Route a JSON-RPC request and return its result.
 
-        Raises the same errors as `RpcConnection.request`, and ChainError(ENDPOINTS_DISAGREE) if no response has a quorum.
+        Raises the same errors as `RpcConnection.request`, and ChainError(ENDPOINTS_DISAGREE) if no response has a
+        quorum.
         """
         match method, parameters:
             case "eth_sendRawTransaction", _:

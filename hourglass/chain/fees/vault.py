@@ -120,8 +120,16 @@ class FeeVault(DeployedContract):
         found = await self.read_one("schedule")
         token, workflow_fee, pricer, phase_fee, recipient, bps, max_gas_price, bounty, gas_rate = found
         return FeeSchedule(
-            _address_or_none(token), workflow_fee, _address_or_none(pricer), phase_fee, _address_or_none(recipient), bps, max_gas_price, bounty, gas_rate
-        )  # fmt: skip
+            _address_or_none(token),
+            workflow_fee,
+            _address_or_none(pricer),
+            phase_fee,
+            _address_or_none(recipient),
+            bps,
+            max_gas_price,
+            bounty,
+            gas_rate,
+        )
 
     def set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
         """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""

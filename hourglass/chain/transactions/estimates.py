@@ -103,7 +103,10 @@ class GasEstimates:
                 raise refusal from None
             detail = f"The call runs out of gas even with {MAX_SIMULATION_GAS:,}."
         else:
-            detail = f"The call succeeds with {MAX_SIMULATION_GAS:,} gas, but fails with the most that the chain allows."
+            detail = (
+                f"The call succeeds with {MAX_SIMULATION_GAS:,} gas, but fails with the most that the "
+                "chain allows."
+            )
         raise RevertedError(Reason.TOO_MUCH_GAS, UNNAMED_ERROR, detail)
 
     async def _runs_out_of_gas(self, transaction: dict[str, str], at: str) -> bool:

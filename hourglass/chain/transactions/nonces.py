@@ -230,7 +230,8 @@ class NonceTracker:
         self.open.pop(tracked.nonce, None)
 
     def reserved_wei(self, for_strangers: bool = False) -> int:
-        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `third_party_budget` is set."""
+        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `third_party_budget` is
+        set."""
         return sum(
             tracked.reserved_wei
             for tracked in self.open.values()

@@ -148,7 +148,10 @@ class Web3SignerAccount:
             raise self._error(Reason.SIGNER_FALSE, f"the response is longer than {MAX_RESPONSE_BYTES} bytes")
         # JSON-RPC errors also have an HTTP error status. Pass them on, because their message is more informative.
         if status == FORBIDDEN:
-            detail = f"access was denied with HTTP status {status}{_error_message_suffix(body)}. {HOST_ALLOWLIST_ADVICE}"
+            detail = (
+                f"access was denied with HTTP status {status}{_error_message_suffix(body)}. "
+                f"{HOST_ALLOWLIST_ADVICE}"
+            )
             raise self._error(Reason.SIGNER_REFUSED, detail)
         if status != 200 and not (path == "/" and is_json):
             reason = Reason.SIGNER_UNREACHABLE if status >= 500 else Reason.SIGNER_REFUSED

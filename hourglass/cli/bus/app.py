@@ -226,7 +226,8 @@ def _format_next_steps(folder: Path, topology: Topology, changes: BusChanges) ->
             ),
         ]
         lines += [
-            f'{folder_of(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
+            f"{folder_of(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "
+            f'"127.0.0.1:{MONITOR_PORT}" '
             "just before its next restart."
             for server in topology.servers
             if not has_monitoring_port(folder, server)

@@ -32,7 +32,8 @@ NetworkOption = Annotated[
         "--network",
         "-n",
         envvar=NETWORK_ENV_VAR,
-        help=f"Network file (YAML). Default: {DEFAULT_NETWORK_FILE} in the current or a parent directory, as written by "
+        help=f"Network file (YAML). Default: {DEFAULT_NETWORK_FILE} in the current or a parent directory, "
+        "as written by "
         "`hourglass dev`.",
     ),
 ]
@@ -128,7 +129,8 @@ def _check_secrets(path: Path, given: "RawSettings", settings: "NetworkConfig") 
         is_inside = reference.file is not None and reference.file.resolve().is_relative_to(own_folder)
         if not is_inside and not is_trusted(path):
             raise untrusted_file_error(
-                f"{given.nearest_origin(reference.setting)}: `{format_setting_path(reference.setting)}` names {reference.description}.",
+                f"{given.nearest_origin(reference.setting)}: `{format_setting_path(reference.setting)}` "
+                f"names {reference.description}.",
                 path,
             )
 

@@ -82,7 +82,10 @@ def _format_unknown_setting(path: SettingPath, model: type[BaseModel]) -> str:
         return (
             f"unknown setting `{_format_safe_path(path)}`; did you mean `{format_setting_path(suggestion)}`?"
         )
-    return f"unknown setting `{_format_safe_path(path)}`; there are {', '.join(field_names(annotation_at(model, path[:-1])))}."
+    return (
+        f"unknown setting `{_format_safe_path(path)}`; there are "
+        f"{', '.join(field_names(annotation_at(model, path[:-1])))}."
+    )
 
 
 def _format_safe_path(path: SettingPath) -> str:

@@ -150,7 +150,8 @@ class ConsumerDeployer:
             # The address is deterministic, so a third party may have deployed the contract earlier.
             print_note(
                 "The contract already exists. Nothing was sent. It accepts results of executions started since "
-                f"{format_timestamp(deployed.not_before)}; to exclude all executions so far, call its `ignoreEarlier()`."
+                f"{format_timestamp(deployed.not_before)}; to exclude all executions so far, call its "
+                "`ignoreEarlier()`."
             )
         for other in deployed.previous_consumers:
             print_note(

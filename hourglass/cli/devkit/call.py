@@ -80,7 +80,8 @@ def parse_call(text: str) -> CommandCall | TaskCall:
     unknown = sorted(pairs.keys() - TASK_KEYS)
     if unknown or pairs.keys() != TASK_KEYS:
         raise invalid_config(
-            f"{f'Unknown keys {_format_keys(unknown)}' if unknown else 'Missing keys'}: write workflow={'|'.join(VERBS)} "
+            f"{f'Unknown keys {_format_keys(unknown)}' if unknown else 'Missing keys'}: write "
+            f"workflow={'|'.join(VERBS)} "
             "with its key=value pairs, or a task as signature='(uint256,string)' args='(5,\"hello\")'."
         )
     return TaskCall(encode_value(pairs["signature"], pairs["args"]))

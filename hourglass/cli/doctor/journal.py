@@ -114,13 +114,15 @@ def evaluate_journal(seen: JournalState, trusted_s: int, now: float, written_at:
             return passes(f"The journal is new: {consequence}.")
         case JournalState(alive=int(alive)) if written_at - alive > max(trusted_s, CLOCK_SKEW_S):
             message = (
-                f"The journal was last used at {format_timestamp(alive)}, and copied here at {format_timestamp(int(written_at))}: it may "
+                f"The journal was last used at {format_timestamp(alive)}, and copied here at "
+                f"{format_timestamp(int(written_at))}: it may "
                 f"lack later signatures, and {consequence}."
             )
             return fails(message, Reason.BELOW_WATERMARK, RESTORE_ADVICE)
         case JournalState(alive=int(alive)) if now - alive > trusted_s:
             return passes(
-                f"The journal was last used at {format_timestamp(alive)}: {consequence}, except for what is already in the "
+                f"The journal was last used at {format_timestamp(alive)}: {consequence}, except for what "
+                "is already in the "
                 "journal."
             )
         case _:

@@ -65,7 +65,10 @@ def funding_warnings(
     if deposit_wei < start_wei:
         yield f"The deposit of {format_ether(deposit_wei)} may not pay for a start, which costs about {start_cost}."
     if per_day_wei < start_wei:
-        yield f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), but a start costs about {start_cost}."
+        yield (
+            f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), but a start costs "
+            f"about {start_cost}."
+        )
     elif per_day_wei < starts_per_day * start_wei:
         yield (
             f"The schedule may spend {format_ether(per_day_wei)} a day (--per-day), which pays for about "

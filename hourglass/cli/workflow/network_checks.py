@@ -168,7 +168,10 @@ class _Simulation:
                 )
             balance = await balance_of(chain, currency.token, self.creator)
             if balance < total:
-                text = f"{self.creator} has {currency.format_amount(balance)}, but the fees are {currency.format_amount(total)}."
+                text = (
+                    f"{self.creator} has {currency.format_amount(balance)}, but the fees are "
+                    f"{currency.format_amount(total)}."
+                )
                 return (Finding(Severity.ERROR, "fees", text),), Costs(prices=prices)
         register = RegisterWorkflow(self.registration.definition, self.registration.triggers, register_wei)
         execute = ExecuteWorkflow(workflow, EMPTY_PAYLOAD, execute_wei)

@@ -105,13 +105,17 @@ def evaluate_serving_stake(
         ]
         for index, phase in below_threshold:
             text = (
-                f"Operators with {_format_share(possible_stake, table)} of the stake serve this definition, but it needs "
+                f"Operators with {_format_share(possible_stake, table)} of the stake serve this "
+                "definition, but it needs "
                 f"{phase.consensus_threshold / 100:.2f} %, so it would time out. These do not serve it: "
                 f"{_list_non_serving(serving, table)}."
             )
             findings.append(Finding(Severity.WARNING, "too_few_serve", text, index))
         if not below_threshold and confirmed_stake == possible_stake:
-            text = f"Operators with {_format_share(confirmed_stake, table)} of the stake of set {operator_set} serve it."
+            text = (
+                f"Operators with {_format_share(confirmed_stake, table)} of the stake of set "
+                f"{operator_set} serve it."
+            )
             findings.append(Finding(Severity.FINE, "served", text))
     return tuple(findings)
 

@@ -153,8 +153,8 @@ MAX_SHRINK_RUNS = 200
 def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
     """Return a minimal subset of faults that still fails, by delta debugging (Zeller & Hildebrandt, 2002).
 
-    `fails` must be true for the full list `numbers`, and is called with up to `MAX_SHRINK_RUNS` non-empty subsets. Removing
-    any single fault from the result makes the simulation pass, unless the run limit was reached.
+    `fails` must be true for the full list `numbers`, and is called with up to `MAX_SHRINK_RUNS` non-empty subsets.
+    Removing any single fault from the result makes the simulation pass, unless the run limit was reached.
     """
     kept, parts, runs = list(numbers), 2, 0
     if fails(()):

@@ -133,7 +133,8 @@ class EvmCover(DeployedContract):
                 return offer
         largest_available = ETHER.format_amount(max((offer.available_wei for offer in offers), default=0))
         detail = (
-            f"No offer covers {ETHER.format_amount(amount_wei)} for one execution of this workflow with this payload. The "
+            f"No offer covers {ETHER.format_amount(amount_wei)} for one execution of this workflow with "
+            "this payload. The "
             f"largest available amount is {largest_available}. `hourglass cover list` shows all offers."
         )
         raise ConfigError(Reason.UNKNOWN_NAME, detail)

@@ -7,7 +7,8 @@ service = Workflow("service-name")
 
 @service.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
-    """Return this operator's observation. Read your data source here; the result is the stake-weighted median."""
+    """Return this operator's observation. Read your data source here; the result is the stake-weighted
+    median."""
     return 42
 
 

@@ -38,5 +38,6 @@ async def propose(chain: LocalChain, proposer: int, title: str, coins: int, vote
     )
     ballots = ", ".join(f"{'yes' if yes else 'no'}" for yes in votes.values())
     chain.say(
-        f"Proposal {proposal_id}: {title}. Voting ends in {period_s} seconds. Alice, Bob and Carol vote {ballots}."
+        f"Proposal {proposal_id}: {title}. Voting ends in {period_s} seconds. Alice, Bob and Carol vote "
+        f"{ballots}."
     )

@@ -72,7 +72,8 @@ is_better = result_at_least(evaluate, 0)
     deliver_to=Consumer(TREASURY, gas_limit=3_000_000),  # some vaults use a lot of gas
 )
 async def move(ctx: Context) -> list[int]:
-    """Return the target vault's index and the observed share prices, which the treasury checks before it moves."""
+    """Return the target vault's index and the observed share prices, which the treasury checks before it
+    moves."""
     return [ctx.result(evaluate), *(ctx.result(watch).latest or 0 for watch in watches)]
 
 

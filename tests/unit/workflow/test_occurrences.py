@@ -1,4 +1,5 @@
-"""When a schedule is due. That the contract decides the same: tests/integration/extensions/schedules/test_schedules_port.py."""
+"""When a schedule is due. That the contract decides the same:
+tests/integration/extensions/schedules/test_schedules_port.py."""
 
 import random
 from dataclasses import replace

@@ -14,7 +14,8 @@ START = 10**24
 
 
 async def moves(steady: Callable[[int], int], bold: Callable[[int], int]) -> list[list[int]]:
-    """Return the moves delivered to the treasury, given each vault's share price as a function of the tick."""
+    """Return the moves delivered to the treasury, given each vault's share price as a function of the
+    tick."""
     calls, now = list[DeliveredResult](), [0]
     chain: dict[Any, Any] = {
         VAULTS["Steady"]: {"convertToAssets(uint256)(uint256)": lambda _: steady(now[0])},
