@@ -17,7 +17,7 @@ from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.cli.keys.files import write_new
 
 app = typer.Typer()
@@ -242,7 +242,8 @@ def _format_next_steps(folder: Path, topology: Topology, changes: BusChanges) ->
             ),
         ]
         lines += [
-            f'{folder_of(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
+            f"{folder_of(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "
+            f'"127.0.0.1:{MONITOR_PORT}" '
             "just before its next restart."
             for server in topology.servers
             if not has_monitoring_port(folder, server)

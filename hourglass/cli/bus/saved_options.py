@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
-from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
 from hourglass.settings.types import StrictModel
 
 FILE = "init.yaml"

@@ -6,7 +6,6 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from hourglass.cli.config.given_settings import RawSettings, iter_strings
 from hourglass.cli.config.model_fields import (
     SettingPath,
     annotation_at,
@@ -15,6 +14,7 @@ from hourglass.cli.config.model_fields import (
     section_model,
     suggest_setting,
 )
+from hourglass.cli.config.raw_settings import RawSettings, iter_strings
 from hourglass.cli.config.variables import NESTING_SEPARATOR, variable_name
 
 MAX_REPORTED_ERRORS = 10
@@ -82,7 +82,10 @@ def _format_unknown_setting(path: SettingPath, model: type[BaseModel]) -> str:
         return (
             f"unknown setting `{_format_safe_path(path)}`; did you mean `{format_setting_path(suggestion)}`?"
         )
-    return f"unknown setting `{_format_safe_path(path)}`; there are {', '.join(field_names(annotation_at(model, path[:-1])))}."
+    return (
+        f"unknown setting `{_format_safe_path(path)}`; there are "
+        f"{', '.join(field_names(annotation_at(model, path[:-1])))}."
+    )
 
 
 def _format_safe_path(path: SettingPath) -> str:

@@ -11,9 +11,9 @@ from hourglass.chain.fees.tokens import ETHER, currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, format_timestamp, show_record
-from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -150,7 +150,8 @@ class ConsumerDeployer:
             # The address is deterministic, so a third party may have deployed the contract earlier.
             print_note(
                 "The contract already exists. Nothing was sent. It accepts results of executions started since "
-                f"{format_timestamp(deployed.not_before)}; to exclude all executions so far, call its `ignoreEarlier()`."
+                f"{format_timestamp(deployed.not_before)}; to exclude all executions so far, call its "
+                "`ignoreEarlier()`."
             )
         for other in deployed.previous_consumers:
             print_note(
