@@ -12,7 +12,7 @@ from hourglass.releases.manifest import Dependency, Manifest
 from hourglass.releases.text import escaped
 
 MAX_PATCH_CHARS = 1_000_000
-MAX_COMPARISONS = 5_000_000
+MAX_COMPARISONS = 3_000_000
 """difflib takes cubic time on crafted input. Past this budget, a changed region is shown as wholly replaced."""
 MAX_ALIGNED_LINES = 200_000
 """The number of lines that are compared at all, over all files. Further files are shown as wholly replaced."""

@@ -24,7 +24,7 @@ from hourglass.releases.limits import MIB
 from hourglass.releases.manifest import Dependency
 from hourglass.runtime.http_fetch import proxy_for
 
-MAX_PAGE_BYTES = 32 * MIB
+MAX_PAGE_BYTES = 16 * MIB
 CHUNK_BYTES = 256 * 1024
 SIMPLE_JSON = "application/vnd.pypi.simple.v1+json"
 
