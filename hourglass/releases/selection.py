@@ -16,7 +16,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.archive import entry_size
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.key_detection import KEY_FILES, key_in
-from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES
+from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_PATH_DEPTH
 from hourglass.releases.paths import check_path
 from hourglass.releases.patterns import Patterns
 from hourglass.releases.requirements import REQUIREMENTS
@@ -113,7 +113,8 @@ def _walk(root: Path, prefix: str, include: Patterns, exclude: Patterns, is_sele
         )
         if not is_wanted and not (is_folder and include.reaches_into(path)):
             continue
-        if is_folder and not entry.is_symlink():
+        # A linked or too deeply nested folder is yielded like a file, and the caller rejects it.
+        if is_folder and not entry.is_symlink() and path.count("/") < MAX_PATH_DEPTH:
             yield from _walk(root, f"{path}/", include, exclude, is_wanted)
         else:
             yield path
