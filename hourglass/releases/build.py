@@ -42,8 +42,8 @@ def build_bundle(
     _check_imports(root, set(sys.modules) - modules_before, files)
     manifest = Manifest(
         tuple(sorted(WorkflowEntry(workflow.name, spec) for spec, workflow in workflows.items())),
-        tuple(sorted({host for workflow in workflows.values() for host in getattr(workflow, "hosts", ())})),
-        tuple(sorted({name for workflow in workflows.values() for name in getattr(workflow, "secrets", ())})),
+        tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
+        tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         dependencies,
     )
     return pack_bundle(manifest, files)

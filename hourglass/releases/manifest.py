@@ -5,7 +5,7 @@ The constructors validate every field, so an instance is safe to print and to us
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -16,6 +16,7 @@ from hourglass.reasons import Reason
 from hourglass.releases import limits
 from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
+from hourglass.workflow.declarations import is_host, is_secret_name
 
 FORMAT = 1
 MANIFEST_PATH = "hourglass-release.json"
@@ -24,8 +25,6 @@ _SPEC = re.compile(r"[^:]+\.py(:[A-Za-z_][A-Za-z0-9_]{0,99})?")
 _WORKFLOW_NAME = re.compile(
     r"[^\x00-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ud800-\udfff]{1,256}"
 )
-_HOST = re.compile(r"[a-z0-9*\[][a-z0-9._:\]-]{0,260}")
-_SECRET = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 _PACKAGE = re.compile(r"(?=.{1,100}$)[a-z0-9]+(-[a-z0-9]+)*")
 """A normalized project name (PEP 503)."""
 _VERSION = re.compile(
@@ -47,8 +46,8 @@ class WorkflowEntry:
     """FILE.py or FILE.py:NAME, relative to the bundle's root."""
 
     def __post_init__(self) -> None:
-        _check("workflow name", self.name, _WORKFLOW_NAME)
-        _check("workflow file", self.spec, _SPEC)
+        _check("workflow name", self.name, _WORKFLOW_NAME.fullmatch)
+        _check("workflow file", self.spec, _SPEC.fullmatch)
         check_path(self.path)
 
     @property
@@ -69,11 +68,11 @@ class Dependency:
     """The environment marker (PEP 508) under which the package is installed. Empty means always."""
 
     def __post_init__(self) -> None:
-        _check("package name", self.name, _PACKAGE)
-        _check(f"version of {self.name}", self.version, _VERSION)
-        _check(f"marker of {self.name}", self.marker, _MARKER)
+        _check("package name", self.name, _PACKAGE.fullmatch)
+        _check(f"version of {self.name}", self.version, _VERSION.fullmatch)
+        _check(f"marker of {self.name}", self.marker, _MARKER.fullmatch)
         for sha256 in self.hashes:
-            _check(f"SHA-256 of {self.name}", sha256, _SHA256)
+            _check(f"SHA-256 of {self.name}", sha256, _SHA256.fullmatch)
         _check_list(f"hashes of {self.name}", self.hashes, limits.MAX_HASHES, minimum=1)
 
     def __str__(self) -> str:
@@ -93,9 +92,9 @@ class Manifest:
 
     def __post_init__(self) -> None:
         for host in self.hosts:
-            _check("host", host, _HOST)
+            _check("host", host, is_host)
         for secret in self.secrets:
-            _check("secret name", secret, _SECRET)
+            _check("secret name", secret, is_secret_name)
         _check_list("workflows", self.names, limits.MAX_WORKFLOWS, minimum=1)
         _check_list("hosts", self.hosts, limits.MAX_HOSTS)
         _check_list("secrets", self.secrets, limits.MAX_SECRETS)
@@ -146,10 +145,10 @@ class Manifest:
         return manifest
 
 
-def _check(label: str, value: object, pattern: re.Pattern[str]) -> None:
+def _check(label: str, value: object, is_valid: Callable[[str], object]) -> None:
     if not isinstance(value, str):
         raise _invalid(f"The {label} must be a string, not {type(value).__name__}.")
-    if not pattern.fullmatch(value):
+    if not is_valid(value):
         raise _invalid(f"{quoted(value)} is not a valid {label}.")
 
 

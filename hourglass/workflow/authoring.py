@@ -18,6 +18,7 @@ from hourglass.workflow.authored_phase import (
 )
 from hourglass.workflow.compiling import compile_workflow
 from hourglass.workflow.context import Context, TaskHandler
+from hourglass.workflow.declarations import parse_hosts, parse_secret_names
 from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinition
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
@@ -102,6 +103,8 @@ class Workflow(AutomaticStarts):
             version.
         timeout: The time limit for a whole execution. The default, 0, sets no limit.
         phases: The phases, in definition order.
+        hosts: The hosts that handlers may reach through `ctx.http`, as "api.example.com" or "api.example.com:8443".
+        secrets: The names of the secrets that handlers use. Each operator supplies its own values.
 
     Example:
         ```python
@@ -126,6 +129,12 @@ class Workflow(AutomaticStarts):
     phases: list[Phase[Any]] = field(default_factory=list)
     task_handler: TaskHandler | None = None
     """The handler for TaskMailbox tasks, set by `task`. It is not part of the on-chain definition."""
+    hosts: Sequence[str] = field(default=(), kw_only=True)
+    secrets: Sequence[str] = field(default=(), kw_only=True)
+
+    def __post_init__(self) -> None:
+        self.hosts = parse_hosts(self.hosts, f"workflow {self.name!r}")
+        self.secrets = parse_secret_names(self.secrets, f"workflow {self.name!r}")
 
     def task(self, handler: TaskHandler) -> TaskHandler:
         """Register the decorated function as the handler for the AVS's TaskMailbox tasks.
@@ -594,6 +603,8 @@ class Workflow(AutomaticStarts):
             self.timeout,
             list(copies.values()),
             self.task_handler,
+            hosts=self.hosts,
+            secrets=self.secrets,
             schedules=list(self.schedules),
             awaited=list(self.awaited),
             awaited_results=list(self.awaited_results),

@@ -13,7 +13,7 @@ from helper import ANSWER
 
 flow = Workflow("{name}", hosts=["{name}.example.com"], secrets=["API_KEY"])
 
-@flow.immediate()
+@flow.immediate(operator_set=1, threshold="67%", timeout="1m")
 async def answer(ctx: Context) -> int:
     return ANSWER
 """
@@ -39,8 +39,16 @@ def test_another_checkout_rebuilds_the_digest_and_shows_differences(project: Pat
     checkout = shutil.copytree(project, tmp_path / "reviewer")
     built = json.loads(run("release", "build", "--file", "dist/r.tar", "-o", "json", cwd=project).stdout)
     digest, archive = built["digest"], project / "dist" / "r.tar"
-    assert [file["path"] for file in built["files"]] == ["first.py", "helper.py", "hourglass.yaml", "second.py"]
-    assert built["workflows"] == [{"name": "first", "spec": "first.py:flow"}, {"name": "second", "spec": "second.py"}]
+    assert [file["path"] for file in built["files"]] == [
+        "first.py",
+        "helper.py",
+        "hourglass.yaml",
+        "second.py",
+    ]
+    assert built["workflows"] == [
+        {"name": "first", "spec": "first.py:flow"},
+        {"name": "second", "spec": "second.py"},
+    ]
     assert (built["hosts"], built["secrets"]) == (["first.example.com", "second.example.com"], ["API_KEY"])
     assert (built["dependencies"][0]["name"], built["size"]) == ("six", archive.stat().st_size)
 

@@ -43,7 +43,9 @@ def python_output(site: Path, code: str) -> str:
     return subprocess.check_output([sys.executable, "-ISB", "-c", program], text=True)
 
 
-async def rejection(dependency: Dependency, site: Path, index: str | Path | None, **limits: Any) -> ReleaseError:
+async def rejection(
+    dependency: Dependency, site: Path, index: str | Path | None, **limits: Any
+) -> ReleaseError:
     with pytest.raises(ReleaseError) as caught:
         await install_dependencies([dependency], site, index, InstallLimits(**limits))
     assert names_in(site.parent) == set()
@@ -57,7 +59,9 @@ async def test_wheels_are_importable_and_none_of_their_code_runs(wheels: Path, s
     beta = write_wheel(wheels, "Be_ta", {"Be_ta-1.0.data/platlib/beta.py": "VALUE = 2"})
     elsewhere = Dependency("absent", "1.0", ("a" * 64,), "sys_platform == 'plan9'")
     seen: list[Dependency] = []
-    await install_dependencies([elsewhere, locked(alpha), locked(beta)], site, wheels, on_progress=seen.append)
+    await install_dependencies(
+        [elsewhere, locked(alpha), locked(beta)], site, wheels, on_progress=seen.append
+    )
     assert seen == [locked(alpha), locked(beta)]
     assert names_in(site) == {"alpha", "beta.py", "alpha-1.0.dist-info", "Be_ta-1.0.dist-info"}
     assert names_in(site.parent) == {"site"}
@@ -201,7 +205,9 @@ async def test_index_failure_has_a_reason(site: Path, status: int, body: str, re
         return web.Response(status=status, text=body, content_type=SIMPLE_JSON)
 
     async with listening(web.get("/alpha/", page)) as url:
-        error = await rejection(Dependency("alpha", "1", ("a" * 64,)), site, url.replace("//", "//u:hunter2@"))
+        error = await rejection(
+            Dependency("alpha", "1", ("a" * 64,)), site, url.replace("//", "//u:hunter2@")
+        )
     assert error.reason is reason
     assert "hunter2" not in str(error)
 

@@ -51,7 +51,9 @@ def test_bundle_round_trips_and_is_a_standard_tar_archive() -> None:
     opened = open_bundle(BUNDLE.data, BUNDLE.digest)
     assert (opened.manifest, opened.files) == (MANIFEST, FILES)
     with tarfile.open(fileobj=io.BytesIO(BUNDLE.data)) as tar:
-        assert [(entry.name, entry.size) for entry in tar][1:] == [(path, len(data)) for path, data in FILES.items()]
+        assert [(entry.name, entry.size) for entry in tar][1:] == [
+            (path, len(data)) for path, data in FILES.items()
+        ]
 
 
 def test_wrong_digest_is_rejected_before_parsing() -> None:
@@ -63,8 +65,29 @@ def test_wrong_digest_is_rejected_before_parsing() -> None:
 @pytest.mark.parametrize(
     "path",
     [
-        *("../up.py", "a/../../up.py", "/etc/x", "a//b", "./a", "a/", "a\\b", "C:x", "a.", "a ", "a\x1b[2J", "a\n"),
-        *("d/" * 10 + "f", "d" * 60 + "/" + "f" * 90, "workflow.py", "Workflow.py", "Data/other", "data", "empty/f"),
+        *(
+            "../up.py",
+            "a/../../up.py",
+            "/etc/x",
+            "a//b",
+            "./a",
+            "a/",
+            "a\\b",
+            "C:x",
+            "a.",
+            "a ",
+            "a\x1b[2J",
+            "a\n",
+        ),
+        *(
+            "d/" * 10 + "f",
+            "d" * 60 + "/" + "f" * 90,
+            "workflow.py",
+            "Workflow.py",
+            "Data/other",
+            "data",
+            "empty/f",
+        ),
         *("a.pyc", "a.PYC", "__pycache__/a", "workflow.abi3.so", MANIFEST_PATH, MANIFEST_PATH.upper()),
     ],
 )
@@ -74,7 +97,8 @@ def test_unsafe_path_is_rejected(path: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "kind", [tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.CHRTYPE, tarfile.BLKTYPE, tarfile.FIFOTYPE, tarfile.DIRTYPE]
+    "kind",
+    [tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.CHRTYPE, tarfile.BLKTYPE, tarfile.FIFOTYPE, tarfile.DIRTYPE],
 )
 def test_link_or_device_is_rejected(kind: bytes) -> None:
     entry = tarfile.TarInfo("zz")
@@ -142,11 +166,20 @@ INVALID_MANIFESTS = [
     *(b"", b"[]", b"[" * 100_000, b'{"format":' + b"9" * 5000 + b"}", MANIFEST.encode() + b"\n"),
     MANIFEST.encode().replace(b'"hosts":', b'"hosts":[],"hosts":'),
     *(edited(extra=1), edited(format=True), edited(format=0), edited(workflows=[]), edited(hosts="ab")),
-    *(edited(hosts=hosts) for hosts in (["b.com", "a.com"], ["a.com"] * 2, ["a.com/x"], ["A.com"], ["*"], [1])),
+    *(
+        edited(hosts=hosts)
+        for hosts in (["b.com", "a.com"], ["a.com"] * 2, ["a.com/x"], ["A.com"], ["*"], [1])
+    ),
     edited(hosts=[f"h{index:03}.com" for index in range(257)]),
     edited(secrets=["../KEY"]),
-    *(edited(workflows=[{"name": name, "spec": "workflow.py"}]) for name in ("\x1b[2J", "\u202e", "\ud800", "")),
-    *(edited(workflows=[{"name": "a", "spec": spec}]) for spec in ("missing.py", "os:path", "workflow.py:a b")),
+    *(
+        edited(workflows=[{"name": name, "spec": "workflow.py"}])
+        for name in ("\x1b[2J", "\u202e", "\ud800", "")
+    ),
+    *(
+        edited(workflows=[{"name": "a", "spec": spec}])
+        for spec in ("missing.py", "os:path", "workflow.py:a b")
+    ),
     *(with_dependency(name=name) for name in ("--index-url", "../six", "Six", "six\n")),
     *(with_dependency(version=version) for version in ("1.*", "1 --pre", "")),
     *(with_dependency(hashes=hashes) for hashes in ([], ["ab"], None)),
@@ -170,7 +203,9 @@ def test_newer_format_asks_for_an_upgrade() -> None:
 
 def mutated(rng: random.Random, data: bytes) -> bytes:
     start = rng.randrange(len(data))
-    token = rng.choice([b"", b"/", b"..", b"\0", b'"', b"[]", b"{}", b"null", b"7", b"A", b".pyc", rng.randbytes(1)])
+    token = rng.choice(
+        [b"", b"/", b"..", b"\0", b'"', b"[]", b"{}", b"null", b"7", b"A", b".pyc", rng.randbytes(1)]
+    )
     return data[:start] + token + data[start + rng.choice([0, len(token), len(token), 512]) :]
 
 

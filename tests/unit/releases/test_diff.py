@@ -29,7 +29,10 @@ def test_patch_is_a_unified_diff() -> None:
 
 def test_permissions_and_changed_hashes_are_listed() -> None:
     manifest = replace(
-        MANIFEST, hosts=("b.example.com",), secrets=("KEY",), dependencies=(Dependency("six", "1.0", ("b" * 64,)),)
+        MANIFEST,
+        hosts=("b.example.com",),
+        secrets=("KEY",),
+        dependencies=(Dependency("six", "1.0", ("b" * 64,)),),
     )
     diff = diff_bundles(bundle(""), bundle("", manifest))
     assert diff.hosts == Changes(("b.example.com",), ("a.example.com",))
@@ -46,7 +49,9 @@ def test_first_release_is_shown_as_added() -> None:
 
 
 def test_control_bidirectional_and_invisible_characters_are_escaped() -> None:
-    diff = diff_bundles(bundle(""), bundle("# é\x1b[2J\x9b\u202e\u2028\u200b\u3164\ufe0f\x0c\n", notes=b"a\rb\n"))
+    diff = diff_bundles(
+        bundle(""), bundle("# é\x1b[2J\x9b\u202e\u2028\u200b\u3164\ufe0f\x0c\n", notes=b"a\rb\n")
+    )
     assert r"+# é\x1b[2J\x9b\u202e\u2028\u200b\u3164\ufe0f\x0c" in diff.patch.split("\n")
     assert str(diff).replace("\n", "").isprintable()
 

@@ -24,9 +24,30 @@ SOURCE = {
 }
 CLUTTER = dict.fromkeys(
     (
-        *(".git/HEAD", ".env", ".hourglass/dev/owner", "env/pyvenv.cfg", "env/lib/six.py", "lib/__pycache__/a.pyc"),
-        *("tests/test_a.py", "tests/prices.json", "tests/.hidden", "out/Feed.sol/Feed.json", "out/Other.json"),
-        *("owner.key", "keys/bls.json", "network.yaml", "README.md", "story.py", "contracts/Feed.sol", "r.tar"),
+        *(
+            ".git/HEAD",
+            ".env",
+            ".hourglass/dev/owner",
+            "env/pyvenv.cfg",
+            "env/lib/six.py",
+            "lib/__pycache__/a.pyc",
+        ),
+        *(
+            "tests/test_a.py",
+            "tests/prices.json",
+            "tests/.hidden",
+            "out/Feed.sol/Feed.json",
+            "out/Other.json",
+        ),
+        *(
+            "owner.key",
+            "keys/bls.json",
+            "network.yaml",
+            "README.md",
+            "story.py",
+            "contracts/Feed.sol",
+            "r.tar",
+        ),
         *("lib/forge-std/foundry.toml", "lib/forge-std/package.json", "data/.DS_Store"),
     ),
     "x",
