@@ -9,7 +9,7 @@ from typing import Any
 import typer
 
 from hourglass.cli.common.output import Format, print_error, show, show_record
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.project.settings import load_project
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle

@@ -6,7 +6,7 @@ from pathlib import Path
 import typer
 
 from hourglass.cli.common.output import Format, print_wrapped
-from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.project.settings import load_project, require_project
 from hourglass.cli.release.building import build_project, bundle_fields
 from hourglass.releases.build import rebuild_bundle
