@@ -3,6 +3,7 @@
 from pydantic import Field, field_validator, model_validator
 
 from agent.performers.config import PerformerConfig
+from agent.releases.config import ReleasesConfig
 from agent.signer.config import RemoteSignerConfig, SignerListenConfig
 from hourglass.bus.config import BusConfig
 from hourglass.cerberus.config import CerberusConfig
@@ -86,10 +87,14 @@ class AgentConfig(StrictModel):
     """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
     workflows: tuple[str, ...] = ()
-    """Python workflows to load, as `module:name` or `path/to/file.py:name`. Required unless `performer` is set."""
+    """Python workflows to load, as `module:name` or `path/to/file.py:name`. Required unless `releases` or `performer`
+    is set.
+    """
+    releases: ReleasesConfig | None = None
+    """The creators whose published releases the agent fetches and runs in a sandbox. Requires `chain.releases`."""
     reload: bool = False
-    """Reload changed `workflows` files without a restart, as `hourglass dev` does. In production, restart all
-    operators' agents together instead: agents with the new code are outvoted until most operators run it.
+    """Reload changed `workflows` files without a restart, as `hourglass dev` does. In production, use `releases`:
+    a local file is not part of a version, so agents with new code are outvoted until most operators run it.
     """
     performer: PerformerConfig | None = None
     """The AVS's gRPC performer. It executes all TaskMailbox tasks, and any phase that is not defined in `workflows`."""
@@ -123,8 +128,8 @@ class AgentConfig(StrictModel):
 
     @model_validator(mode="after")
     def _require_code(self) -> "AgentConfig":
-        if not self.workflows and self.performer is None:
-            raise ValueError("the agent has no code to run: set workflows, performer or both")
+        if not self.workflows and self.performer is None and self.releases is None:
+            raise ValueError("the agent has no code to run: set releases, workflows or performer")
         return self
 
     @model_validator(mode="after")

@@ -10,8 +10,9 @@ from agent.performers.code_files import CodeFiles
 from agent.performers.config import PerformerConfig
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
+from agent.performers.reducing import BuiltinReducers
 from hourglass.certificate.slots import ContractKind
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import Address, PhaseIndex
@@ -49,7 +50,7 @@ async def open_performer(
             )
         # Build a routing chain. The last performer in the chain receives the TaskMailbox tasks.
         performer: Performer = (
-            grpc_performer if grpc_performer is not None else (with_task_handler or pythons)[0]
+            grpc_performer if grpc_performer is not None else (*with_task_handler, *pythons, NoPerformer())[0]
         )
         for python in pythons:
             if python is not performer:
@@ -99,6 +100,29 @@ async def _open_grpc_performer(config: PerformerConfig, operator: Address) -> As
                 yield performer
         else:
             yield performer
+
+
+class NoPerformer(BuiltinReducers):
+    """Refuses every call. An agent that runs only releases uses it for all other workflows and for tasks."""
+
+    async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
+        """Raise HandlerError(UNKNOWN_WORKFLOW)."""
+        raise self._refusal()
+
+    async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
+        """Raise HandlerError(UNKNOWN_WORKFLOW)."""
+        raise self._refusal()
+
+    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+        """Raise HandlerError(UNKNOWN_WORKFLOW)."""
+        raise self._refusal()
+
+    async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
+        """Raise HandlerError(UNKNOWN_WORKFLOW)."""
+        raise self._refusal()
+
+    def _refusal(self) -> HandlerError:
+        return HandlerError(Reason.UNKNOWN_WORKFLOW, "This agent runs only published releases.")
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer, aggregator_consumer
 
 POLL_INTERVAL_S = 0.05
+RELEASES_POLL_INTERVAL_S = 0.5
 DEFAULT_OPERATOR_SETS: tuple[OperatorSetRef, ...] = (1,)
 
 
@@ -48,6 +49,10 @@ class OperatorPlan:
     """The handlers' environment."""
     performer: Mapping[str, Any] | None = None
     """The gRPC performer, as in the agent's settings."""
+    releases: Mapping[str, Any] | None = None
+    """The agent's `releases` setting. `directory` defaults to a folder of the operator, `creators` to one entry with
+    no delay, and a creator's `address` to the network's user. `{}` therefore accepts the user's releases at once.
+    """
 
     def stakes(self, operator_sets: Sequence[OperatorSetRef]) -> dict[OperatorSetRef, int]:
         """The stake by operator set."""
@@ -282,9 +287,18 @@ def _build_agent(
     settings |= _tracing_settings(network_plan, plan.name)
     if plan.performer is not None:
         settings["performer"] = dict(plan.performer)
+    if plan.releases is not None:
+        settings["releases"] = _releases_settings(network, folder, plan.releases)
     if network.second is not None:
         settings["chains"] = [network.second.agent_settings()]
     return LocalNode(plan.name, keys.account, _build_node_process(folder, plan.name, "agent", settings))
+
+
+def _releases_settings(network: LocalNetwork, folder: NodeFolder, given: Mapping[str, Any]) -> dict[str, Any]:
+    user = {"address": str(network.deployment.admin.address)}
+    creators = [user | dict(creator) for creator in given.get("creators", [{"delay_s": 0}])]
+    defaults = {"directory": str(folder.node_path / "releases"), "poll_interval_s": RELEASES_POLL_INTERVAL_S}
+    return defaults | dict(given) | {"creators": creators}
 
 
 def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: Account) -> LocalNode:

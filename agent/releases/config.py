@@ -1,0 +1,55 @@
+"""The `releases` setting: whose code the agent runs, after which review, and within which limits."""
+
+from pydantic import Field, field_validator
+
+from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home
+
+MAX_CREATORS = 256
+
+
+class CreatorConfig(StrictModel):
+    """A workflow creator whose releases the agent accepts."""
+
+    address: ChecksummedAddress
+    """The account that announces the releases and registers their workflows."""
+    delay_s: float | None = Field(default=None, ge=0)
+    """Accept each release automatically this long after its announcement, unless you reject it first. If unset, each
+    release needs `hourglass agent releases approve`.
+    """
+    max_releases: int = Field(default=20, ge=2, le=1_000)
+    """Maximum number of releases kept on disk. The least recently used one is deleted, and fetched again on demand."""
+    disk_mib: int = Field(default=2_048, ge=1)
+    """Maximum disk space for the creator's releases and their dependencies, in MiB."""
+    max_processes: int = Field(default=4, ge=1)
+    """Maximum number of the creator's releases that run at the same time. Each runs in one process."""
+
+
+class ReleasesConfig(StrictModel):
+    """Published code that the agent fetches and runs in a sandbox."""
+
+    directory: FilePath
+    """Folder for installed releases and for your approvals and rejections. Only one agent may use it."""
+    creators: tuple[CreatorConfig, ...] = Field(default=(), max_length=MAX_CREATORS)
+    """The accepted creators. The agent applies changes to this list without a restart."""
+    index: str | None = None
+    """The source of dependencies: the URL of a Python package index (Simple Repository API), or a folder of wheels. If
+    unset, only releases without dependencies can be installed.
+    """
+    poll_interval_s: float = Field(default=3.0, gt=0)
+    """Interval between checks for announcements and approvals. Each check costs one RPC request per creator."""
+    idle_s: float = Field(default=300.0, gt=0)
+    """Stop a release's process after this long without a call. The next call starts it again."""
+
+    @field_validator("index")
+    @classmethod
+    def _expand_folder(cls, value: str | None) -> str | None:
+        return value and expand_home(value)
+
+    @field_validator("creators")
+    @classmethod
+    def _require_distinct(cls, creators: tuple[CreatorConfig, ...]) -> tuple[CreatorConfig, ...]:
+        addresses = [creator.address for creator in creators]
+        for address in addresses:
+            if addresses.count(address) > 1:
+                raise ValueError(f"creator {address} is listed twice: merge the entries")
+        return creators

@@ -1,0 +1,94 @@
+"""The states of releases, as agents advertise them in the metadata of their bus consumers.
+
+Authors use them to decide when to register a release. They are unsigned hints, and nothing that an agent signs depends
+on them. There is one entry per accepted creator, with a JSON object of states by digest.
+"""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+from itertools import islice
+
+from hourglass.workflow.identifiers import Address
+
+KEY_PREFIX = "hourglass.releases."
+MAX_DETAIL_LENGTH = 200
+MAX_METADATA_BYTES = 64 * 1024
+"""The size of all entries together, in equal shares per creator. NATS allows 128 KiB of metadata per consumer."""
+
+
+class ReleaseStatus(Enum):
+    """The stage that a release has reached on one agent."""
+
+    NOT_ACCEPTED = "not_accepted"
+    """The agent does not accept this creator's releases. Only `decode_release_state` returns this."""
+    UNKNOWN = "unknown"
+    """The agent accepts the creator, but reports nothing about the release. Only `decode_release_state` returns this."""
+    ANNOUNCED = "announced"
+    """The agent knows the announcement, and installs the release when it is next needed."""
+    WAITING_FOR_DELAY = "waiting_for_delay"
+    WAITING_FOR_APPROVAL = "waiting_for_approval"
+    REJECTED = "rejected"
+    INSTALLING = "installing"
+    MISSING_SECRET = "missing_secret"
+    FAILED = "failed"
+    """Fetching, installing or loading failed. The agent retries with backoff."""
+    READY = "ready"
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseState:
+    """One agent's state of one release."""
+
+    status: ReleaseStatus
+    detail: str = ""
+    """The missing secrets' names, or a failure's reason code and cause. Decoded text is printable ASCII."""
+    until: int | None = None
+    """The Unix time at which the delay ends, for WAITING_FOR_DELAY."""
+
+    @property
+    def is_ready(self) -> bool:
+        """True if the agent serves the release."""
+        return self.status is ReleaseStatus.READY
+
+
+def encode_release_states(states: Mapping[Address, Mapping[bytes, ReleaseState]]) -> dict[str, str]:
+    """Return the consumer metadata for each accepted creator's states by digest.
+
+    List the most important releases first: those that exceed the creator's share of the metadata are left out.
+    """
+    metadata = {}
+    for creator, by_digest in states.items():
+        key = _key(creator)
+        room, entries = MAX_METADATA_BYTES // len(states) - len(key), []
+        for digest, state in by_digest.items():
+            fields = [state.status.value, _printable(state.detail), state.until]
+            entry = f'"{digest.hex()}":{json.dumps(fields, separators=(",", ":"))}'
+            room -= len(entry) + 2
+            if room < 0:
+                break
+            entries.append(entry)
+        metadata[key] = "{" + ",".join(entries) + "}"
+    return metadata
+
+
+def decode_release_state(notes: Mapping[str, str], creator: Address, digest: bytes) -> ReleaseState:
+    """Return a release's state from an agent's untrusted consumer metadata. Malformed entries count as UNKNOWN."""
+    if _key(creator) not in notes:
+        return ReleaseState(ReleaseStatus.NOT_ACCEPTED)
+    try:
+        status, detail, until = islice(json.loads(notes[_key(creator)])[digest.hex()], 3)
+        if isinstance(detail, str) and (until is None or (type(until) is int and 0 <= until < 2**37)):
+            return ReleaseState(ReleaseStatus(status), _printable(detail), until)
+    except (ValueError, TypeError, KeyError, RecursionError):
+        pass
+    return ReleaseState(ReleaseStatus.UNKNOWN)
+
+
+def _key(creator: Address) -> str:
+    return KEY_PREFIX + creator.hex()
+
+
+def _printable(text: str) -> str:
+    return "".join(char if " " <= char <= "~" else "?" for char in text[:MAX_DETAIL_LENGTH])
