@@ -28,12 +28,19 @@ from aggregator.config import AggregatorConfig
 from hourglass import Workflow
 from hourglass.cli.app import app
 from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.project.settings import ProjectConfig
 
 ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
 BLOCK = re.compile(r"^ *```([^\n]+)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# (\w+)\.py\n")
-SETTINGS: tuple[type[BaseModel], ...] = (AgentConfig, SignerConfig, AggregatorConfig, NetworkConfig)
+SETTINGS: tuple[type[BaseModel], ...] = (
+    AgentConfig,
+    SignerConfig,
+    AggregatorConfig,
+    NetworkConfig,
+    ProjectConfig,
+)
 
 
 @dataclass(frozen=True, slots=True)
