@@ -210,6 +210,10 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     """Address of the state machine's `Reports` contract. Operators sign the cross-chain reports that it defines, so
     that results can be delivered on destination chains.
     """
+    releases: ChecksummedAddress | None = None
+    """Address of the `Releases` contract. Authors announce their releases in it, and agents poll it for the creators
+    that they accept.
+    """
     eigenlayer: EigenLayerConfig | None = None
     """Access to EigenLayer's core contracts. EigenLayer's verifier stores only the roots of operator tables, so nodes
     rebuild the tables from the core contracts. On Ethereum and Sepolia, nodes detect that verifier automatically. On

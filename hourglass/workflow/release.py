@@ -1,0 +1,96 @@
+"""Binds a workflow definition to a release, by writing the bundle's digest into the metadata of every phase.
+
+The definition hash covers metadata, so the digest becomes part of the version's identity on every deployed state
+machine. The metadata of a CONTINUOUS phase must stay a canonical ABI encoding, so the digest is appended to its
+reducer's name, in hex. Every other phase gets a binary suffix. Either way the phase no longer names a built-in reducer,
+so an agent without the release cannot reduce observations for it.
+"""
+
+import re
+from dataclasses import replace
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow import abi
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.series import DEFAULT_REDUCER
+from hourglass.workflow.validation import MAX_METADATA_BYTES
+
+DIGEST_BYTES = 32
+RELEASE_MARKER = b"\xffrelease"
+"""Precedes the digest at the end of a phase's metadata. The first byte never occurs in UTF-8 text."""
+
+_REDUCER_SUFFIX = re.compile(rb"(.*) release=([0-9a-f]{64})", re.DOTALL)
+_PLAIN_TICKS_ABI = ("uint256", "uint256")
+_TICKS_ABI = ("uint256", "uint256", "bytes")
+
+
+def with_release(definition: WorkflowDefinition, digest: bytes | None) -> WorkflowDefinition:
+    """Return the definition as it is registered for a release.
+
+    Args:
+        definition: A compiled or registered definition. Any release that it names is replaced.
+        digest: The bundle's SHA-256, or None for the definition without a release.
+
+    Raises:
+        DefinitionError: A phase's metadata has no room for the digest.
+        ValueError: The digest does not have 32 bytes.
+    """
+    if digest is not None and len(digest) != DIGEST_BYTES:
+        raise ValueError(f"a release's digest has {DIGEST_BYTES} bytes, not {len(digest)}")
+    return replace(definition, phases=tuple(phase_with_release(phase, digest) for phase in definition.phases))
+
+
+def release_of(definition: WorkflowDefinition) -> bytes | None:
+    """Return the digest of the release that must serve this definition, or None if it names no release.
+
+    A handmade definition may name a release in only some phases, or several releases. The first counts. No release
+    compiles to such a definition, so no agent serves it.
+    """
+    return next((digest for phase in definition.phases if (digest := _split(phase)[1]) is not None), None)
+
+
+def phase_with_release(phase: PhaseDefinition, digest: bytes | None) -> PhaseDefinition:
+    """Apply `with_release` to one phase. Raises DefinitionError if its metadata has no room for the digest."""
+    metadata, _ = _split(phase)
+    if digest is None:
+        return replace(phase, metadata=metadata)
+    if PLANS[phase.phase_type].ticks:
+        interval_s, updates, reducer = _decode_ticks(metadata)
+        marked = abi.encode(_TICKS_ABI, [interval_s, updates, reducer + b" release=" + digest.hex().encode()])
+    else:
+        marked = metadata + RELEASE_MARKER + digest
+    if len(marked) > MAX_METADATA_BYTES:
+        raise DefinitionError(
+            f"phase {phase.name!r}: with the release's digest its metadata has {len(marked)} bytes, but at most "
+            f"{MAX_METADATA_BYTES} are allowed: shorten it.",
+            "MetadataTooLarge",
+        )
+    return replace(phase, metadata=marked)
+
+
+def _split(phase: PhaseDefinition) -> tuple[bytes, bytes | None]:
+    """Return the phase's metadata without a release, and the release's digest if there is one."""
+    metadata = phase.metadata
+    if not PLANS[phase.phase_type].ticks:
+        if metadata[:-DIGEST_BYTES].endswith(RELEASE_MARKER):
+            return metadata[: -DIGEST_BYTES - len(RELEASE_MARKER)], metadata[-DIGEST_BYTES:]
+        return metadata, None
+    try:
+        interval_s, updates, reducer = _decode_ticks(metadata)
+    except ValueError:
+        return metadata, None
+    if (match := _REDUCER_SUFFIX.fullmatch(reducer)) is None:
+        return metadata, None
+    digest = bytes.fromhex(match[2].decode())
+    if match[1] == DEFAULT_REDUCER.encode():
+        return abi.encode(_PLAIN_TICKS_ABI, [interval_s, updates]), digest
+    return abi.encode(_TICKS_ABI, [interval_s, updates, match[1]]), digest
+
+
+def _decode_ticks(metadata: bytes) -> tuple[int, int, bytes]:
+    if len(metadata) == 2 * abi.WORD:
+        interval_s, updates = abi.decode(_PLAIN_TICKS_ABI, metadata)
+        return interval_s, updates, DEFAULT_REDUCER.encode()
+    interval_s, updates, reducer = abi.decode(_TICKS_ABI, metadata)
+    return interval_s, updates, reducer
