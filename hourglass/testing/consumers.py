@@ -1,7 +1,10 @@
 """Mocks consumer contracts with Python functions in tests."""
 
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+import logging
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -9,6 +12,9 @@ from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryCons
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+
+logger = logging.getLogger(__name__)
+MAX_NOTED_ERRORS = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +36,8 @@ class StubConsumer:
 
     callback: ConsumerCallback
     phases: Sequence[Phase[Any]]
+    errors: list[Exception]
+    """Receives each distinct exception that the function raises."""
     _processed: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
     """The results already passed to the function. Consumer code also runs in simulated calls, and tests should not see
     those repeats.
@@ -44,16 +52,37 @@ class StubConsumer:
         try:
             self.callback(DeliveredResult(value, certified))
         except Exception as error:
+            self._record(error, self.phases[certified.phase_index].name)
             raise ConsumerReverted.with_message(f"{type(error).__name__}: {error}") from error
         self._processed.add(result_key)
 
+    def _record(self, error: Exception, phase: str) -> None:
+        # Aggregators retry a failed delivery several times per second.
+        if not any(repr(error) == repr(earlier) for earlier in self.errors):
+            self.errors.append(error)
+            logger.warning("The mock consumer of %r raised an exception", phase, exc_info=error)
+
+
+@contextmanager
+def noting_consumer_errors(errors: Sequence[Exception]) -> Iterator[None]:
+    """Attach the tracebacks of mock consumers to any exception that leaves the block, such as a failed assertion."""
+    try:
+        yield
+    except Exception as failure:
+        for error in errors[:MAX_NOTED_ERRORS]:
+            if error is not failure:
+                failure.add_note(f"A mock consumer raised:\n{''.join(traceback.format_exception(error))}")
+        raise
+
 
 def build_mock_consumers(
-    workflow: Workflow, functions: Mapping[Address | str, ConsumerCallback]
+    workflow: Workflow,
+    functions: Mapping[Address | str, ConsumerCallback],
+    errors: list[Exception] | None = None,
 ) -> dict[Address, MemoryConsumer]:
     """Build a mock consumer for each of the workflow's `deliver_to` addresses.
 
-    A consumer without a function accepts every result. Raises ValueError if an address is not a `deliver_to` target, or
+    A consumer without a function accepts every result. `errors` collects the functions' exceptions. Raises ValueError if an address is not a `deliver_to` target, or
     if a function is `async def`.
     """
     consumers = {consumer.account: MemoryConsumer() for consumer in workflow.compile().consumers.values()}
@@ -65,5 +94,7 @@ def build_mock_consumers(
             raise ValueError(
                 f"the mock function for {address} must be synchronous: write it as `def`, not `async def`"
             )
-        consumers[address] = MemoryConsumer(StubConsumer(act, workflow.phases).judge)
+        consumers[address] = MemoryConsumer(
+            StubConsumer(act, workflow.phases, [] if errors is None else errors).judge
+        )
     return consumers

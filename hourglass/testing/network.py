@@ -38,7 +38,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
-from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers
+from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers, noting_consumer_errors
 from hourglass.testing.contract_answers import ContractSpec, build_mock_contracts
 from hourglass.testing.fakes.bus import Faults, MemoryHub
 from hourglass.testing.fakes.chain.calls import mock_approval
@@ -53,6 +53,7 @@ from hourglass.testing.handlers import logged
 from hourglass.testing.memory_nodes import POLL_S, start_agent, start_aggregator, stop_nodes
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.testing.phase_waits import parse_status, wait_for_status
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
@@ -113,6 +114,8 @@ class MemoryNetwork:
     """The running aggregators, in the order in which they started."""
     collector: str | None = None
     """The URL to which all nodes send traces."""
+    consumer_errors: list[Exception] = field(default_factory=list)
+    """The distinct exceptions that mock consumers have raised, oldest first."""
     _signers: list[Signer] = field(default_factory=list)
     _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
 
@@ -253,6 +256,8 @@ class MemoryNetwork:
     async def result(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
         """Wait until an execution ends, then return the certified result of a phase.
 
+        To get a result while later phases are still running, use `completed`.
+
         Args:
             execution: The execution ID.
             phase: The phase whose result to return.
@@ -266,6 +271,57 @@ class MemoryNetwork:
             TimeoutError: The execution is still running.
         """
         await self.ended(execution, timeout_s)
+        return self._decode_result(execution, phase)
+
+    async def completed(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
+        """Wait until a phase completes, and return its certified result. Later phases may still be running.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase to wait for.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The result, decoded to the phase's result type.
+
+        Raises:
+            ValueError: The phase was skipped, or the execution ended without a result for the phase.
+            TimeoutError: The phase has not completed. The message describes each phase's status.
+        """
+        await self.reached(execution, phase, PhaseStatus.COMPLETED, timeout_s)
+        return self._decode_result(execution, phase)
+
+    async def reached(
+        self,
+        execution: ExecutionId,
+        phase: Phase[Any],
+        status: PhaseStatus | str,
+        timeout_s: float = TIMEOUT_S,
+    ) -> None:
+        """Wait until a phase has a status: `await network.reached(execution, ruling, "CONDITIONAL_WAITING")`.
+
+        Returns immediately if the phase had the status in an earlier block, so a fast phase cannot be missed.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase to wait for.
+            status: A `PhaseStatus` or its name, such as `"ACTIVE"`, `"CONDITIONAL_WAITING"` or `"SKIPPED"`.
+            timeout_s: The maximum wait, in seconds.
+
+        Raises:
+            ValueError: The status is unknown, or the phase can no longer reach it.
+            TimeoutError: The phase has not reached the status. The message describes each phase's status.
+        """
+        with self._explain_timeout(execution, timeout_s):
+            async with asyncio.timeout(timeout_s):
+                has_reached = await wait_for_status(self.ledger, execution, phase.index, parse_status(status))
+        if not has_reached:
+            raise ValueError(
+                f"phase {phase.name!r} can no longer become {parse_status(status).name}. "
+                f"{self._describe_execution(execution)}"
+            )
+
+    def _decode_result(self, execution: ExecutionId, phase: Phase[T]) -> T:
         # Read the result from the event: the contract stores only the hash of a long result, and an empty result is
         # valid.
         completed = self._phase_state(execution, phase.index).completed
@@ -571,7 +627,8 @@ async def memory_network(
             workflow without phases, whose tasks run on operator set 1.
         collector: The OTLP/HTTP endpoint to which every node sends traces.
         consumers: Functions that mock the `deliver_to` contracts, by address. Each function is called once per result,
-            and retried if it raises. Consumers without a function accept every result.
+            and retried if it raises. Its exceptions are logged, kept in `consumer_errors`, and shown with any failure
+            inside the block. Consumers without a function accept every result.
         chain: Mock contracts that handlers read through `ctx.chain`, in the format of
             `hourglass.testing.contract_answers`. Their events are emitted just before the network starts.
 
@@ -613,14 +670,16 @@ async def memory_network(
     for contract in mock_contracts.values():
         for log in contract.logs:
             ledger.log(contract.address, log.topics, log.data)
-    endpoint, workflow_id = MemoryChain(ledger), NO_WORKFLOW
+    endpoint, workflow_id, consumer_errors = MemoryChain(ledger), NO_WORKFLOW, list[Exception]()
     if not workflow.has_only_tasks:
-        ledger.code.update(build_mock_consumers(workflow, consumers or {}))
+        ledger.code.update(build_mock_consumers(workflow, consumers or {}, consumer_errors))
         workflow_id = await _register_workflow(workflow, endpoint)
     hub = MemoryHub(Random(seed), faults or Faults())
     operators = tuple(account.address for account in operator_accounts)
     network = MemoryNetwork(ledger, hub, endpoint, workflow_id, operators, collector=collector)
+    network.consumer_errors = consumer_errors
     async with AsyncExitStack() as stack:
+        stack.enter_context(noting_consumer_errors(consumer_errors))
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hourglass-")))
         stack.push_async_callback(stop_nodes, network)
         for index, signing_keys in enumerate(keys):

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from datetime import datetime
+from itertools import cycle, islice
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Annotated
@@ -29,7 +30,10 @@ if TYPE_CHECKING:
 
 WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
+Larger networks repeat the weights.
 """
+MAX_OPERATORS = 25
+"""Each operator runs an agent and a handler process, so larger networks outgrow a laptop."""
 SHUTDOWN_GRACE_S = 10.0
 """The time that a local network's nodes are given to shut down."""
 FEED_SEED = 7
@@ -48,7 +52,7 @@ def dev(
             "an example workflow outside a project.",
         ),
     ] = None,
-    operators: Annotated[int, typer.Option(min=1, max=len(WEIGHTS), help="The number of operators.")] = len(
+    operators: Annotated[int, typer.Option(min=1, max=MAX_OPERATORS, help="The number of operators.")] = len(
         WEIGHTS
     ),
     chain_port: Annotated[
@@ -155,8 +159,11 @@ async def _dev(
             None if project is None else project.prepare,
         ) as network:
             with link_network_file(network.network_file):
+                # An event starts nothing before its schedule exists, so create the schedules before the ready line.
+                schedules, descriptions = await _create_schedules(network, served)
                 _print_network_summary(network, served)
-                schedules = await _create_schedules(network, served)
+                for description in descriptions:
+                    out.print(f"\n{description}")
                 async with asyncio.TaskGroup() as group:
                     group.create_task(_print_workflow_events(network, served, project))
                     changes = ReloadWatcher(network, served, schedules, SCHEDULE_DEPOSIT_ETHER)
@@ -166,11 +173,14 @@ async def _dev(
                         group.create_task(project.try_play_story(network))
 
 
-async def _create_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> dict[str, set[str]]:
-    """Create the schedules that the workflow files define, and return their addresses by workflow."""
+async def _create_schedules(
+    network: "LocalNetwork", served: tuple[str, ...]
+) -> tuple[dict[str, set[str]], list[str]]:
+    """Create the schedules that the workflow files define. Returns their addresses by workflow, and descriptions."""
     from hourglass.cli.schedule.declared import start_declared_schedules
 
     schedules: dict[str, set[str]] = {}
+    descriptions = []
     for spec in served:
         workflow = load_workflow(spec)
         if workflow.runs_by_itself:
@@ -179,10 +189,10 @@ async def _create_schedules(network: "LocalNetwork", served: tuple[str, ...]) ->
                 load_network(network.network_file), workflow, SCHEDULE_DEPOSIT_ETHER
             ):
                 schedules[spec].add(schedule["schedule"])
-                out.print(
-                    f"\n{workflow.name} runs {_describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
+                descriptions.append(
+                    f"{workflow.name} runs {_describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
                 )
-    return schedules
+    return schedules, descriptions
 
 
 def _describe_timing(every: str) -> str:
@@ -260,12 +270,12 @@ def network_plan(
     """
     from hourglass.testing.local_network import NetworkPlan, OperatorPlan
 
-    plans, sets = [], operator_sets_of(workflows)
+    plans, sets, default_stakes = [], operator_sets_of(workflows), tuple(islice(cycle(WEIGHTS), operators))
     for number in range(operators):
         name = f"operator-{number + 1}"
         custom_environment = {key: value.replace("{name}", name) for key, value in environment.items()}
         handler_environment = {"PRICE_FEED_URL": f"{feed_url}/{name}"} | custom_environment
-        weights = {set_name: (stakes or {}).get(set_name, WEIGHTS)[number] for set_name in sets}
+        weights = {set_name: (stakes or {}).get(set_name, default_stakes)[number] for set_name in sets}
         plans.append(OperatorPlan(name, weights, workflows, handler_environment))
     return NetworkPlan(tuple(plans), operator_sets=sets)
 

@@ -64,3 +64,8 @@ def test_an_operator_set_may_have_members_of_its_own() -> None:
 def test_stakes_that_fit_no_operators_are_refused(wrong: str) -> None:
     with pytest.raises(ConfigError, match=re.escape(f"--stake {wrong}")):
         parse_stakes([wrong], operators=2)
+
+
+def test_25_operators_repeat_the_default_stakes() -> None:
+    operators = network_plan("http://feed", (WORKFLOW,), 25, {}).operators
+    assert [operator.stakes([1])[1] for operator in operators] == [400, 250, 150, 120, 80] * 5
