@@ -23,6 +23,7 @@ EXPORTED = (
     "FeeVault",
     "Deliveries",
     "Reports",
+    "Releases",
     "RemoteDeliveries",
     "RemoteDeliveriesWithLimits",
     "Schedules",
