@@ -6,6 +6,9 @@ from typing import Any, Protocol
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime
 
 MAX_ANNOUNCEMENTS = 64
@@ -80,3 +83,19 @@ class EvmReleases:
 
     async def _view(self, function: str, *arguments: object) -> tuple[Any, ...]:
         return await self.chain.view(load_contract("Releases"), self.address, function, *arguments)
+
+
+async def open_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases | None:
+    """Return a client for `chain.releases`, or None if that setting is absent.
+
+    Raises ChainError(CONTRACT_MISSING) if the address is not a `Releases` contract.
+    """
+    if config.releases is None:
+        return None
+    address = Address.parse(config.releases)
+    try:
+        await chain.view(load_contract("Releases"), address, "MAX_ANNOUNCEMENTS")
+    except RevertedError as error:
+        detail = f"`chain.releases`: {address} on chain {chain.chain_id} is not a Releases contract."
+        raise ChainError(Reason.CONTRACT_MISSING, detail) from error
+    return EvmReleases(chain, address)

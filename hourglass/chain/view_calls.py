@@ -37,6 +37,7 @@ COMPANION_CONTRACTS = (
     "CoverAccount",
     "LocalCore",
     "StreamFeed",
+    "Releases",
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})

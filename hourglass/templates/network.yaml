@@ -1,4 +1,4 @@
-# Settings of a real network, for commands run with `--network network.yaml`. Get the three contract addresses from the AVS's team.
+# Settings of a real network, for commands run with `--network network.yaml`. Get the contract addresses from the AVS's team.
 
 chain:
   rpc_url: https://rpc.example.org
@@ -6,6 +6,7 @@ chain:
   state_machine: "0x0000000000000000000000000000000000000000" # WORKFLOW STATE MACHINE
   deliveries: "0x0000000000000000000000000000000000000000" # DELIVERIES
   schedules: "0x0000000000000000000000000000000000000000" # SCHEDULES
+  releases: "0x0000000000000000000000000000000000000000" # RELEASES
   # Required on Base, or if rpc_url is not an archive node:
   # eigenlayer: {rpc_url: https://ethereum-archive.example.org}
 key:

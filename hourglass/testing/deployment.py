@@ -80,6 +80,8 @@ class Deployment:
     schedules: Address
     avs: Address
     admin: Account
+    releases: Address
+    """The `Releases` contract, in which creators announce their bundles."""
 
     def settings(self, rpc_url: str, chain_id: int) -> dict[str, Any]:
         """Return the `chain` settings for connecting to this deployment through the given RPC endpoint."""
@@ -89,6 +91,7 @@ class Deployment:
             "state_machine": str(self.state_machine),
             "deliveries": str(self.deliveries),
             "schedules": str(self.schedules),
+            "releases": str(self.releases),
         }
 
     def operator_set_id(self, operator_set_ref: OperatorSetRef) -> OperatorSetId:
@@ -141,11 +144,22 @@ async def deploy_local(
     schedules = script.deploy("Schedules", str(machine))
     _publish_tables(script, table, registrations, max_staleness_s)
     _publish_ecdsa_tables(script, ecdsa_table, registrations, max_staleness_s)
+    releases = script.deploy("Releases")
 
     funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
     return Deployment(
-        machine, implementation, table, ecdsa_table, judge, vault, deliveries, schedules, LOCAL_AVS, admin
+        machine,
+        implementation,
+        table,
+        ecdsa_table,
+        judge,
+        vault,
+        deliveries,
+        schedules,
+        LOCAL_AVS,
+        admin,
+        releases,
     )
 
 

@@ -33,6 +33,7 @@ EXPORTED = (
     "LocalCore",
     "OperatorTable",
     "PriceFeed",
+    "Releases",
     "RemoteDeliveries",
     "RemoteDeliveriesWithLimits",
     "RemoteFixedCall",

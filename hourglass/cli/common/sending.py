@@ -27,6 +27,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address
 KNOWN_CONTRACTS = (
     "Deliveries",
     "Reports",
+    "Releases",
     "Schedules",
     "TimedSchedule",
     "FeeVault",
@@ -44,6 +45,7 @@ RERUN_SAFE_FUNCTIONS = frozenset(
         *("upgradeToAndCall", "setAggregators", "registerKey", "deregisterKey", "withdrawTo"),
         *("registerForOperatorSets", "deregisterFromOperatorSets"),
         *("create", "createForEvents", "createForEventsFrom", "deploy", "approve"),
+        *("announce", "setMirrors", "cancelExecution"),
     }
 )
 """Contract functions that a command skips when it is run again, so that rerunning is safe."""

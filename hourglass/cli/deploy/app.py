@@ -11,6 +11,7 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.releases import open_releases
 from hourglass.cli.common.abi_values import build_calldata
 from hourglass.cli.common.arguments import (
     DeployOnChain,
@@ -242,6 +243,26 @@ async def schedules(context: Context, output: Output = Format.table) -> None:
     Deploys the Schedules contract and prints the setting to add to your configuration.
     """
     await _deploy_extension(context, "Schedules", open_schedules, output)
+
+
+@app.command()
+async def releases(context: Context, output: Output = Format.table) -> None:
+    """Add releases to an existing network, without an upgrade.
+
+    Deploys the Releases contract, in which authors announce their code to operators, and prints the setting to add to
+    your configuration. The contract has no owner, and its address is the same whoever deploys it.
+    """
+    payer = await context.payer()
+    if (known := await open_releases(payer.chain, payer.network.chain)) is not None:
+        print_note(f"{context.file} already lists this contract. Nothing was sent.")
+        address, gas_used = known.address, 0
+    else:
+        address, gas_used = await payer.deploy("Releases", load_contract("Releases").creation())
+    show_record(output, {"releases": str(address), "gas used": gas_used})
+    if known is None:
+        print_note(
+            f'→ Add this to `chain` in {context.file}, and in the settings of every agent: releases: "{address}"'
+        )
 
 
 app.command(name="stream-feed")(stream_feed)
