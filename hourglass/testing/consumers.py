@@ -82,8 +82,8 @@ def build_mock_consumers(
 ) -> dict[Address, MemoryConsumer]:
     """Build a mock consumer for each of the workflow's `deliver_to` addresses.
 
-    A consumer without a function accepts every result. `errors` collects the functions' exceptions. Raises ValueError if an address is not a `deliver_to` target, or
-    if a function is `async def`.
+    A consumer without a function accepts every result. `errors` collects the functions' exceptions. Raises
+    ValueError if an address is not a `deliver_to` target, or if a function is `async def`.
     """
     consumers = {consumer.account: MemoryConsumer() for consumer in workflow.compile().consumers.values()}
     for key, act in functions.items():

@@ -298,7 +298,7 @@ class MemoryNetwork:
         status: PhaseStatus | str,
         timeout_s: float = TIMEOUT_S,
     ) -> None:
-        """Wait until a phase has a status: `await network.reached(execution, ruling, "CONDITIONAL_WAITING")`.
+        """Wait until a phase has a status: `await network.reached(execution, ruling, "ACTIVE")`.
 
         Returns immediately if the phase had the status in an earlier block, so a fast phase cannot be missed.
 

@@ -44,25 +44,30 @@ async def test_waits_for_results_and_statuses_while_the_execution_runs() -> None
         execution = await network.execute(b"four")
         assert await network.completed(execution, size) == 4
         await network.reached(execution, size, PhaseStatus.ACTIVE)  # in an earlier block
-        await network.reached(execution, confirm, "conditional_waiting")
-        await network.reached(execution, large, "SKIPPED")
+        await network.reached(execution, confirm, "active")
+        network.ledger.advance(61)
+        await network.reached(execution, large, "SKIPPED", timeout_s=5)
         with pytest.raises(ValueError, match=r"'large' can no longer become COMPLETED.*'large' SKIPPED"):
             await network.completed(execution, large)
-        with pytest.raises(TimeoutError, match="'confirm' CONDITIONAL_WAITING"):
+        with pytest.raises(TimeoutError, match="'confirm' ACTIVE"):
             await network.completed(execution, confirm, timeout_s=0.05)
         with pytest.raises(ValueError, match="'DONE' is not a phase status: use one of PENDING"):
             await network.reached(execution, size, "DONE")
         network.ledger.advance(3_601)
-        await network.reached(execution, confirm, "TIMED_OUT")
+        await network.reached(execution, confirm, "TIMED_OUT", timeout_s=5)
 
 
 async def test_failed_assertion_shows_the_consumer_traceback(caplog: pytest.LogCaptureFixture) -> None:
-    with pytest.raises(AssertionError) as failure:
+    async def authors_test() -> None:
         async with memory_network(desk, [1] * 3, consumers={FEED: closed_market}) as network:
             await network.completed(await network.execute(b"four"), size)
             while not network.consumer_errors:
                 await asyncio.sleep(0.01)
             raise AssertionError("the market has no outcome")
+
+    with pytest.raises(AssertionError) as failure:
+        await authors_test()
     (note,) = failure.value.__notes__
-    assert "in closed_market" in note and "KeyError: 'no market 4'" in note
+    assert "in closed_market" in note
+    assert "KeyError: 'no market 4'" in note
     assert caplog.text.count("The mock consumer of 'size' raised") == 1
