@@ -38,6 +38,7 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
+from hourglass.workflow.observation_limits import observation_limit
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.speculation import (
@@ -138,6 +139,11 @@ class ChainSnapshot:
     def schedule(self) -> TickSchedule:
         """The tick schedule of a CONTINUOUS phase. Raises ValueError for the metadata of other phase types."""
         return tick_schedule_of(self.phase.metadata, self.view.started_at, self.view.deadline)
+
+    @property
+    def observation_limit(self) -> int:
+        """The maximum size of an observation in this attempt, in bytes."""
+        return observation_limit(self.phase, len(self.table.operators))
 
     @property
     def tick_time(self) -> float:
@@ -341,6 +347,7 @@ def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identi
         or check_tick(slot.tick, snapshot)
         or check_round(slot, snapshot)
         or check_proposer(proposal, view)
+        or _check_observation_sizes(proposal, snapshot.observation_limit)
         or _check_observations(proposal, snapshot.table)
         or _check_observation_quorum(proposal, snapshot)
     )
@@ -378,6 +385,14 @@ def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Reje
         Reason.WRONG_PROPOSER,
         f"The proposer of {round_name(slot.round)} is {expected}.",
     )
+
+
+def _check_observation_sizes(proposal: Proposal, limit: int) -> Rejection | None:
+    for observation in proposal.observations:
+        if (size := len(observation.value)) > limit:
+            detail = f"The observation of {observation.operator} has {size} bytes; the limit is {limit}."
+            return Rejection(Reason.OVERSIZED, detail)
+    return None
 
 
 def _check_observations(proposal: Proposal, table: AnyTable) -> Rejection | None:

@@ -14,6 +14,7 @@ from agent.event_search import EventSearch, FoundEvents, SearchCache
 from agent.handlers import Handlers, Invocation
 from agent.read_point import ReadBlock, attempt_start, first_held, latest_read_point
 from agent.remote_deliveries import AlwaysDelivered
+from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.approvals import verified_approvals
 from hourglass.chain.port import Chain, ChainLog
@@ -96,13 +97,21 @@ async def evaluate_condition(
     check = partial(_contract_accepts, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
     inputs = _ConditionInputs(condition, facts, approvals, value, found)
+    calls = await ViewCalls.read(chain, condition, confirmed, code.request.dependency_results)
+    if calls is not None:
+        # Times count at the confirmed block too. Otherwise, in any_of(call, time), an operator that polls early would
+        # miss an earlier call that is still unconfirmed, and read another block than the others.
+        facts = replace(facts, timestamp=calls.block.timestamp, block_number=calls.block.number)
+        inputs = replace(inputs, condition=await calls.resolved(calls.block.number), facts=facts)
     description = describe(condition)
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
     try:
         if inputs.holds():
+            if calls is not None:
+                inputs = replace(inputs, condition=await calls.resolved(view.started_block))
             met = await _select_event(inputs, code.snapshot, chain, confirmed)
             if isinstance(met, ConditionMet):
-                return replace(met, held_since=await first_held(condition, found, view, chain))
+                return replace(met, held_since=await first_held(inputs.condition, found, view, chain))
             return met
     except TriggerDataError as error:
         return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
@@ -130,6 +139,8 @@ async def reconstruct_condition_met(
         condition = await handlers.condition(from_start)
     events = EventSearch(from_start, chain, handlers, identity.deliveries, SearchCache(AlwaysDelivered()))
     found = await events.find(condition, view.block)
+    if calls := await ViewCalls.read(chain, condition, view.block, code.request.dependency_results):
+        condition = await calls.resolved(view.started_block)
     held_since = await first_held(condition, found, view, chain)
     first = _earliest_log({event: found[event] for event in chain_events(condition) if event in found})
     is_cause = first is not None and first.block <= held_since.block

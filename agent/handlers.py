@@ -15,9 +15,10 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import require_no_secret
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
-from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES
+from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Address, ChainTime
-from hourglass.workflow.phases import PLANS
+from hourglass.workflow.observation_limits import allows_large_observations
+from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.series import TickValue
 from hourglass.workflow.streams import StreamValue
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent
@@ -96,9 +97,15 @@ class Handlers:
         # A tick's window closes by block time, not by the local clock.
         now = snapshot.tick_time if slot.tick and snapshot.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
-        max_bytes = MAX_OBSERVATION_BYTES if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
+        max_bytes = (
+            snapshot.observation_limit if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
+        )
         work = code.to_performer_call(timeout_s, ends)
-        value = _require_max_size(await self.performer.perform(work, timeout_s), max_bytes)
+        can_opt_in = view.phase_type is PhaseType.COORDINATION and not allows_large_observations(
+            snapshot.phase
+        )
+        hint = " Set `large_observations=True` on the phase to raise it." if can_opt_in else ""
+        value = _require_max_size(await self.performer.perform(work, timeout_s), max_bytes, hint)
         require_no_secret(value, work.public_inputs)
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
@@ -182,9 +189,9 @@ def _votes_to_stop(observed: bytes) -> bool:
         return False
 
 
-def _require_max_size(value: bytes, max_bytes: int) -> bytes:
+def _require_max_size(value: bytes, max_bytes: int, hint: str = "") -> bytes:
     if len(value) > max_bytes:
         raise HandlerError(
-            Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {max_bytes}."
+            Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {max_bytes}.{hint}"
         )
     return value

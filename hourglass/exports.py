@@ -8,6 +8,8 @@ from hourglass.workflow.chain_reads import ChainReader, ChainReadError, Contract
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.feed_updates import moved_by
+from hourglass.workflow.field_reducers import by_element, by_field, by_majority, common_items
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
 from hourglass.workflow.reducers import (
     Reducer,
@@ -31,6 +33,7 @@ from hourglass.workflow.reducers import (
 )
 from hourglass.workflow.series import Series
 from hourglass.workflow.streams import Latest
+from hourglass.workflow.struct_layout import Bytes32, Uint8, Uint16, Uint32, Uint64, Uint128, Uint256
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.triggers import (
     all_of,
@@ -39,6 +42,7 @@ from hourglass.workflow.triggers import (
     approved_by,
     at_block,
     at_time,
+    call_returns_true,
     chain_event,
     data_hash,
     delivered,
@@ -53,9 +57,12 @@ from hourglass.workflow.triggers import (
     result_differs,
     result_equals,
 )
+from hourglass.workflow.value_codecs import decode_struct, encode_struct
 from hourglass.workflow.votes import VoteTally, tally_votes, vote_counts, weighted_vote, weighted_vote_with
 
 __all__ = [
+    "Address",
+    "Bytes32",
     "ChainReadError",
     "ChainReader",
     "Condition",
@@ -70,6 +77,12 @@ __all__ = [
     "SeenEvent",
     "Series",
     "TaskContext",
+    "Uint8",
+    "Uint16",
+    "Uint32",
+    "Uint64",
+    "Uint128",
+    "Uint256",
     "VoteTally",
     "Weighed",
     "Workflow",
@@ -79,12 +92,19 @@ __all__ = [
     "approved_by",
     "at_block",
     "at_time",
+    "by_element",
+    "by_field",
+    "by_majority",
+    "call_returns_true",
     "chain_event",
+    "common_items",
     "concatenation",
     "contract_address",
     "contract_approval",
     "data_hash",
+    "decode_struct",
     "delivered",
+    "encode_struct",
     "identical",
     "intersection",
     "majority",

@@ -13,6 +13,7 @@ from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import (
+    MAX_LARGE_OBSERVATION_BYTES,
     MAX_OBSERVATION_BYTES,
     MAX_PHASES,
     MAX_RESULT_BYTES,
@@ -218,7 +219,8 @@ PAYLOAD = bounded_bytes(ContractKind.TASK.max_payload_bytes)
 """Uses the task limit, which is the larger one. A phase's limit is enforced by matching the on-chain inputs hash."""
 RESULT = bounded_bytes(MAX_RESULT_BYTES)
 ATTESTED = bounded_bytes(ContractKind.TASK.max_result_bytes)
-OBSERVED = bounded_bytes(MAX_OBSERVATION_BYTES)
+OBSERVED = bounded_bytes(MAX_LARGE_OBSERVATION_BYTES)
+"""The largest limit of any phase. Agents and aggregators enforce each attempt's `observation_limit`."""
 ECDSA_SIGNATURE = fixed_bytes(ECDSA_SIGNATURE_BYTES)
 SIGNATURE = bytes_of_lengths(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
 """A BLS or ECDSA signature by an operator set key. The operator table determines the curve."""
@@ -317,7 +319,7 @@ CERTIFIED_TICK = row(
     lambda tick: (tick.tick, tick.round, tick.value, tick.signers, tick.signature),
     tick=integer(MAX_STREAM_TICKS),
     round=UINT32_FIELD,
-    value=OBSERVED,
+    value=bounded_bytes(MAX_OBSERVATION_BYTES),
     signers=bounded_bytes(MAX_OPERATORS // 8),
     signature=bounded_bytes(MAX_OPERATORS * ECDSA_SIGNATURE_BYTES),
 )

@@ -15,6 +15,7 @@ from hourglass.workflow import abi
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
+from hourglass.workflow.observation_limits import LARGE_PREFIX
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import (
     Reducer,
@@ -112,4 +113,4 @@ def _reducer_name(phase: PhaseDefinition) -> str:
         raise HandlerError(
             Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} does not name a reducer."[:200]
         ) from error
-    return str(name)
+    return str(name).removeprefix(LARGE_PREFIX)

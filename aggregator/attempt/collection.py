@@ -62,6 +62,7 @@ from hourglass.workflow.identifiers import (
     Round,
     StakeWeight,
 )
+from hourglass.workflow.observation_limits import observation_limit
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
@@ -162,6 +163,10 @@ class ResponseCollector:
             reason = Reason.DUPLICATE if known.value == observation.value else Reason.CONFLICTING
         if reason is None and not is_authentic(observation, slot, terms.operator_set, terms.inputs_hash):
             reason = Reason.FORGED_OBSERVATION
+        if reason is None and len(observation.value) > observation_limit(
+            terms.phase, len(terms.table.operators)
+        ):
+            reason = Reason.OVERSIZED
         if reason is not None:
             return self._reject(operator, reason)
         self.observations[operator] = observation

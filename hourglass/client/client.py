@@ -40,6 +40,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, ExecutionId
 from hourglass.workflow.streams import Latest
+from hourglass.workflow.value_codecs import Struct, payload_bytes
 
 if TYPE_CHECKING:
     from eth_account.signers.local import LocalAccount
@@ -206,13 +207,18 @@ class Client:
         )
 
     async def execute(
-        self, workflow: Workflow, payload: bytes = b"", creator: str | None = None, max_fee: str | None = None
+        self,
+        workflow: Workflow,
+        payload: bytes | Struct = b"",
+        creator: str | None = None,
+        max_fee: str | None = None,
     ) -> Execution:
         """Start an execution, pay its fee, and wait until the transaction is mined.
 
         Args:
             workflow: The workflow to execute. Its definition must match the latest registered version.
-            payload: The execution's input, which handlers read as `ctx.payload`.
+            payload: The execution's input, which handlers read as `ctx.payload`. A frozen dataclass is ABI-encoded, and
+                handlers read it with `ctx.payload_as`.
             creator: The address that registered the workflow. Defaults to the client's account.
             max_fee: The maximum execution fee, in ether or whole tokens, such as "0.01". None sets no limit.
 
@@ -226,7 +232,7 @@ class Client:
         """
         sender = self._connection.required_sender
         registered = await self._require_registered(workflow, creator)
-        started = await start(self._connection.chain, sender, registered, payload, max_fee)
+        started = await start(self._connection.chain, sender, registered, payload_bytes(payload), max_fee)
         return Execution(started, workflow, self._connection)
 
     def execution(self, workflow: Workflow, execution_id: str | bytes) -> Execution:
@@ -310,7 +316,7 @@ class Client:
         workflow: Workflow,
         phase: Phase[Latest[T]],
         *,
-        payload: bytes = b"",
+        payload: bytes | Struct = b"",
         creator: str | None = None,
     ) -> AsyncGenerator[Streamed[T], None]:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
@@ -340,7 +346,9 @@ class Client:
         registered = await self._require_registered(workflow, creator)
         value_type: Any = phase.value_type
         async with aclosing(
-            verified_proofs(self._connection, registered, phase_index_in(workflow, phase), payload)
+            verified_proofs(
+                self._connection, registered, phase_index_in(workflow, phase), payload_bytes(payload)
+            )
         ) as proven:
             async for proof in proven:
                 signed = proof.signed

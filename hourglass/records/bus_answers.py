@@ -21,6 +21,7 @@ from hourglass.records.answers import Answer, Answers, Problem, SignedResult, So
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.participation_record import Record, is_speculative
 from hourglass.workflow.identifiers import Address, Digest, Tick
+from hourglass.workflow.observation_limits import observation_limit
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
 
 SECOND_MS = 1_000
@@ -117,6 +118,8 @@ def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address,
         observations, key=lambda message: (messages[message], message.observation.signature)
     ):
         if message.operator in found or message.operator_set != table.operator_set:
+            continue
+        if len(message.observation.value) > observation_limit(attempt.phase, len(table.operators)):
             continue
         is_signed_by_operator = is_authentic(
             message.observation, message.slot, message.operator_set, message.inputs_hash

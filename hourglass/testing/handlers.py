@@ -20,11 +20,12 @@ from hourglass.workflow.identifiers import (
     to_address,
 )
 from hourglass.workflow.reducers import Weighed
+from hourglass.workflow.value_codecs import Struct, payload_bytes
 
 
 def context_for(
     phase: Phase[Any],
-    payload: bytes = b"",
+    payload: bytes | Struct = b"",
     results: Mapping[Phase[Any], Any] | None = None,
     *,
     tick: int = 0,
@@ -72,7 +73,7 @@ def context_for(
         phase_index=phase.index,
         attempt=Attempt(1),
         tick=Tick(tick),
-        payload=payload,
+        payload=payload_bytes(payload),
         results={
             dependency.index: None for dependency in phase.settings.after if isinstance(dependency, Phase)
         }

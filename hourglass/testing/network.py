@@ -81,7 +81,7 @@ from hourglass.workflow.starting_event import (
 from hourglass.workflow.streams import Latest, StreamValue
 from hourglass.workflow.trigger_encoding import decode as decode_condition
 from hourglass.workflow.trigger_rules import build_trigger_data
-from hourglass.workflow.value_codecs import INT, encode_by_runtime_type
+from hourglass.workflow.value_codecs import INT, Struct, encode_by_runtime_type, payload_bytes
 from messages.subjects import PHASES, RESPONSES, VERB_OF
 from messages.types import Refusal, TickCertificate
 from messages.wire import Message, decode
@@ -119,7 +119,7 @@ class MemoryNetwork:
     _signers: list[Signer] = field(default_factory=list)
     _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
 
-    async def execute(self, payload: bytes = b"") -> ExecutionId:
+    async def execute(self, payload: bytes | Struct = b"") -> ExecutionId:
         """Start an execution of the workflow.
 
         Args:
@@ -129,7 +129,7 @@ class MemoryNetwork:
             The ID of the new execution.
         """
         sender = TransactionSender(self.chain, ADMIN)
-        receipt = await sender.send(ExecuteWorkflow(self.workflow_id, payload))
+        receipt = await sender.send(ExecuteWorkflow(self.workflow_id, payload_bytes(payload)))
         (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
         return started.execution_id
 

@@ -109,7 +109,7 @@ CONDITION_CACHE_SIZE = 1_024
 
 @dataclass(frozen=True, slots=True)
 class FixedCondition:
-    """A constant condition wrapped as a `when` function, because a definition cannot express its `where` filters."""
+    """A constant condition wrapped as a `when` function, because a definition cannot hold its filters or calls."""
 
     condition: Condition
 

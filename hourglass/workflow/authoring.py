@@ -21,7 +21,9 @@ from hourglass.workflow.context import Context, TaskHandler
 from hourglass.workflow.declarations import parse_hosts, parse_secret_names
 from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinition
 from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.field_reducers import require_fit
 from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
+from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.phase_arguments import (
     Duration,
     avs_address,
@@ -43,7 +45,7 @@ from hourglass.workflow.series import Series, encode_continuous, series_codec
 from hourglass.workflow.start_rules import AutomaticStarts
 from hourglass.workflow.streams import Latest, latest_codec
 from hourglass.workflow.trigger_conditions import Condition, DecidedByCode
-from hourglass.workflow.trigger_encoding import encode, is_filtered
+from hourglass.workflow.trigger_encoding import encode, is_filtered, needs_code
 from hourglass.workflow.triggers import to_condition
 from hourglass.workflow.value_codecs import INT, ValueType, value_type_of
 
@@ -75,8 +77,9 @@ class Workflow(AutomaticStarts):
     """A workflow: a named graph of phases, each executed by an operator set and certified by a stake quorum.
 
     Add phases with the decorators. Phases are numbered in the order in which they are defined. A handler is an async
-    function that takes a `Context` and is annotated to return `int`, `bool`, `str`, `bytes`, `list[int]`, `list[str]`
-    or `list[bytes]`. Invalid options raise `DefinitionError`, either at the decorator or in `compile`.
+    function that takes a `Context` and is annotated to return `int`, `bool`, `str`, `bytes`, `list[int]`, `list[str]`,
+    `list[bytes]`, a frozen dataclass or a list of dataclasses. Invalid options raise `DefinitionError`, either at the
+    decorator or in `compile`.
 
     Every phase decorator accepts these options:
 
@@ -209,6 +212,7 @@ class Workflow(AutomaticStarts):
         threshold: str | int,
         timeout: Duration,
         reduce: Reducer[T],
+        large_observations: bool | None = None,
         **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[T]]:
         """Add a COORDINATION phase, in which operators make their own observations and agree on one value.
@@ -221,6 +225,8 @@ class Workflow(AutomaticStarts):
             threshold: The share of stake that must sign, such as "67%".
             timeout: The time limit of each attempt, such as "1m".
             reduce: The reducer that combines the observations into the result.
+            large_observations: Allow observations above 896 bytes: 16,384 with up to 63 operators, and at least 8,192
+                with up to 126. Defaults to True if the handler returns dataclasses.
             **common: The other phase options listed under `Workflow`.
 
         Returns:
@@ -242,9 +248,10 @@ class Workflow(AutomaticStarts):
             base_phase = _build_phase(
                 PhaseType.COORDINATION, handler, operator_set, threshold, timeout, common
             )
-            return self._add(
-                replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name]))
-            )
+            has_structs = bool(base_phase.value_type.structs)
+            is_large = has_structs if large_observations is None else large_observations
+            metadata = encode_coordination(reduce.name, is_large)
+            return self._add(replace(base_phase, reducer=reduce, metadata=metadata))
 
         return decorate
 
@@ -636,6 +643,8 @@ class Workflow(AutomaticStarts):
     def _add(self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
             raise DefinitionError(f"phase {phase.name!r}: another phase has this name.")
+        if phase.reducer is not None:
+            require_fit(phase.reducer, phase.value_type.shape, f"phase {phase.name!r}")
         numbered = replace(phase, index=PhaseIndex(len(self.phases)), workflow=self.name)
         self.phases.append(numbered)
         return numbered
@@ -691,7 +700,7 @@ def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, W
     if callable(when):
         return DecidedByCode(), when
     condition = to_condition(when)
-    return (DecidedByCode(), FixedCondition(condition)) if is_filtered(condition) else (condition, None)
+    return (DecidedByCode(), FixedCondition(condition)) if needs_code(condition) else (condition, None)
 
 
 def _check_when(when: When, mode: TriggerMode, where: str) -> None:
@@ -701,6 +710,10 @@ def _check_when(when: When, mode: TriggerMode, where: str) -> None:
         raise DefinitionError(
             f"{where}: `when` is called with the context only: write `when=lambda ctx: …`."
         ) from error
+    if mode is TriggerMode.SOURCE and isinstance(when, FixedCondition) and not is_filtered(when.condition):
+        raise DefinitionError(
+            f'{where}: only operators can check `call_returns_true`: remove `triggered_by="source"`.'
+        )
     if mode is TriggerMode.SOURCE:
         raise DefinitionError(
             f"{where}: a function decides its condition, and only operators can run that function: remove "

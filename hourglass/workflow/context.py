@@ -8,7 +8,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, is_result, name_topics
-from hourglass.workflow.value_codecs import ValueType
+from hourglass.workflow.value_codecs import ValueType, decode_struct
 
 T = TypeVar("T")
 
@@ -136,6 +136,20 @@ class Context:
         if self.reader is None:
             raise ChainReadError(Reason.NO_CHAIN)
         return self.reader
+
+    def payload_as(self, kind: type[T]) -> T:
+        """Decode the payload as a frozen dataclass. A contract encodes it with `abi.encode(value)`.
+
+        Args:
+            kind: The dataclass.
+
+        Returns:
+            The decoded payload.
+
+        Raises:
+            ValueError: The payload is not the canonical encoding of such a value.
+        """
+        return decode_struct(kind, self.payload)
 
     def result(self, phase: PhaseReference[T]) -> T:
         """Return the certified result of an earlier phase.

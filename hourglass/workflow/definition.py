@@ -241,5 +241,7 @@ MAX_RESULT_BYTES = 16_384
 """A 1 MiB message must hold the results of 63 dependencies, a payload and trigger data."""
 MAX_OBSERVATION_BYTES = 896
 """A 1 MiB message must hold a proposal with 1,024 observations."""
+MAX_LARGE_OBSERVATION_BYTES = 16_384
+"""With more than 63 operators, the limit is 1,048,576 / operators - 128, so that a proposal fits in 1 MiB."""
 MAX_TRIGGER_DATA_BYTES = 4_096
 MAX_PHASES = 64

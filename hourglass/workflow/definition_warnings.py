@@ -253,7 +253,7 @@ def _warn_non_numeric_comparison(
                 compared = workflow.phases[phase_definition.dependencies[0]]
             case _:
                 continue
-        if compared.result_type not in (INT, BOOL):
+        if compared.result_type.name not in (INT.name, BOOL.name):
             yield (
                 f"Its condition compares a number with the result of {compared.name!r}, which is "
                 f"{compared.result_type.name}, not int256: it never holds."
@@ -356,6 +356,8 @@ def reducer_type_error(phase: Phase[Any]) -> str | None:
 
 
 def _samples(phase: Phase[Any]) -> tuple[Any, Any]:
+    if (layout := phase.value_type.layout) is not None:
+        return layout.sample(False), layout.sample(True)
     if phase.value_type.name in SAMPLES:
         return SAMPLES[phase.value_type.name]
     # The phase combines series, so build sample series from a dependency's samples.

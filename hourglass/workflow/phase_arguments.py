@@ -160,6 +160,6 @@ def check_handler_signature(function: Callable[..., Any], where: str) -> None:
 def return_annotation(handler: Callable[..., Any], where: str) -> object:
     """Return a handler's return annotation. Raises DefinitionError if an annotation cannot be resolved."""
     try:
-        return typing.get_type_hints(handler).get("return")
+        return typing.get_type_hints(handler, include_extras=True).get("return")
     except NameError as error:
         raise DefinitionError(f"the handler of {where} has an invalid annotation: {error}.") from error

@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.value_codecs import encode_by_runtime_type, in_int256
+from hourglass.workflow.value_codecs import encode_by_runtime_type, in_int256, sort_key
 
 T = TypeVar("T")
 THIRDS = 3
@@ -163,7 +163,7 @@ def mode(observations: Sequence[Weighed[Any]]) -> Any:
     """
     ranked = _stake_by_value(observations)
     max_stake = max(stake for _, stake in ranked)
-    return min(value for value, stake in ranked if stake == max_stake)
+    return min((value for value, stake in ranked if stake == max_stake), key=sort_key)
 
 
 @built_in("majority", Tolerance(Fraction(1, 2)))
@@ -183,14 +183,10 @@ def majority(observations: Sequence[Weighed[Any]]) -> Any:
 def _stake_by_value(observations: Sequence[Weighed[T]]) -> list[tuple[T, int]]:
     totals: dict[Hashable, tuple[T, int]] = {}
     for observation in with_stake(observations):
-        key = _hashable_key(observation.value)
+        key = sort_key(observation.value)
         value, stake = totals.get(key, (observation.value, 0))
         totals[key] = (value, stake + observation.weight)
     return list(totals.values())
-
-
-def _hashable_key(value: object) -> Hashable:
-    return tuple(value) if isinstance(value, list) else value
 
 
 # ── Order statistics ────────────────────────────────────────────────────────────────────────────────────
@@ -301,7 +297,8 @@ def union(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
 
     One Byzantine operator can add items, but cannot remove any.
     """
-    return sorted(set().union(*_observed_sets(observations)))
+    items = {key: item for observed in _observed_items(observations) for key, item in observed.items()}
+    return [items[key] for key in sorted(items)]
 
 
 @built_in("intersection", zero_tolerance("remove items"))
@@ -310,8 +307,8 @@ def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
 
     One Byzantine operator can remove items, but cannot add any.
     """
-    first, *others = _observed_sets(observations)
-    return sorted(first.intersection(*others))
+    first, *others = _observed_items(observations)
+    return [first[key] for key in sorted(set(first).intersection(*others))]
 
 
 @built_in("concatenation", zero_tolerance("add anything"))
@@ -329,5 +326,5 @@ def concatenation(observations: Sequence[Weighed[Any]]) -> Any:
     return reduce(lambda joined, value: joined + value, values)
 
 
-def _observed_sets(observations: Sequence[Weighed[list[Any]]]) -> list[set[Any]]:
-    return [set(observation.value) for observation in with_stake(observations)]
+def _observed_items(observations: Sequence[Weighed[list[Any]]]) -> list[dict[Any, Any]]:
+    return [{sort_key(item): item for item in observation.value} for observation in with_stake(observations)]

@@ -290,6 +290,19 @@ class ResultDelivered:
 
 
 @dataclass(frozen=True, slots=True)
+class CallReturnsTrue:
+    """A view call returns true. Only operators evaluate it, so it cannot be stored in a definition."""
+
+    contract: Address
+    calldata: bytes
+
+    @staticmethod
+    def accepts(returned: bytes) -> bool:
+        """Return True if Solidity decodes the return data as `true`."""
+        return returned[:WORD_BYTES] == (1).to_bytes(WORD_BYTES, "big")
+
+
+@dataclass(frozen=True, slots=True)
 class DecidedByCode:
     """A placeholder for a condition that operators compute by running the phase's `when` function.
 
@@ -343,6 +356,7 @@ Condition = (
     | ResultCompare
     | ChainEvent
     | ResultDelivered
+    | CallReturnsTrue
     | DecidedByCode
     | AllOf
     | AnyOf

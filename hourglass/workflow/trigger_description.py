@@ -9,6 +9,7 @@ from hourglass.workflow.trigger_conditions import (
     Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
     ChainEvent,
     Comparison,
     Condition,
@@ -68,6 +69,8 @@ def _phrase(condition: Condition) -> str:
         case ResultDelivered(phase_index, chain_id):
             where = "" if chain_id is None else f" on chain {chain_id}"
             return f"the result of phase {phase_index} has been delivered{where}"
+        case CallReturnsTrue(contract, calldata):
+            return f"the call to function 0x{calldata[:4].hex()} of {contract} returns true"
         case DecidedByCode():
             return "the condition that the workflow's code gives holds"
         case AllOf(conditions):

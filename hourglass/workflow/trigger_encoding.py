@@ -20,6 +20,7 @@ from hourglass.workflow.trigger_conditions import (
     Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
     ChainEvent,
     Comparison,
     Condition,
@@ -48,6 +49,8 @@ MAX_CONDITIONS = 16
 
 ENVELOPE_ABI = ("uint8", "bytes")
 CHILDREN_ABI = ("bytes[]",)
+CALL_TYPE, CALL_ABI = 255, ("address", "bytes")
+"""The type tag and parameters of a view call. They are valid only between a handler process and its agent."""
 
 
 def encode(condition: Condition) -> bytes:
@@ -74,6 +77,7 @@ class _ComplexityLimiter:
     """Enforces the limits on nesting depth and number of conditions during a traversal."""
 
     conditions: int = 0
+    allows_calls: bool = False
 
     def add(self, depth: int) -> None:
         if depth > MAX_DEPTH:
@@ -147,6 +151,10 @@ TYPE_BY_CLASS = {leaf.python_type: kind for kind, leaf in LEAVES.items()}
 def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> bytes:
     budget.add(depth)
     match condition:
+        case CallReturnsTrue(contract, calldata):
+            if not budget.allows_calls:
+                raise TriggerError("a definition can't hold a view call: use it only in a phase's `when`.")
+            return abi.encode(ENVELOPE_ABI, [CALL_TYPE, abi.encode(CALL_ABI, [contract, calldata])])
         case AllOf(conditions):
             kind, params = TriggerConditionType.ALL, _encode_children(conditions, budget, depth)
         case AnyOf(conditions):
@@ -174,6 +182,8 @@ def _encode_children(conditions: tuple[Condition, ...], budget: _ComplexityLimit
 def _decode(data: bytes, dependencies: frozenset[int], budget: _ComplexityLimiter, depth: int) -> Condition:
     budget.add(depth)
     number, params = _decode_strictly(ENVELOPE_ABI, data)
+    if number == CALL_TYPE and budget.allows_calls:
+        return CallReturnsTrue(*_decode_strictly(CALL_ABI, params))
     try:
         kind = TriggerConditionType(number)
     except ValueError as error:
@@ -228,6 +238,11 @@ def is_filtered(condition: Condition) -> bool:
     return any(isinstance(leaf, FilteredEvent) for leaf in leaves_of(condition))
 
 
+def needs_code(condition: Condition) -> bool:
+    """Return True if a definition cannot hold the condition, because it contains a `where` or a view call."""
+    return any(isinstance(leaf, FilteredEvent | CallReturnsTrue) for leaf in leaves_of(condition))
+
+
 def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
     """Encode a condition without its `where` predicates. Also return their leaf positions, one byte each.
 
@@ -238,7 +253,9 @@ def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
         condition,
         lambda leaf: ChainEvent(leaf.emitter, leaf.topics) if isinstance(leaf, FilteredEvent) else leaf,
     )
-    return encode(plain), bytes(places)
+    encoded = _encode(plain, _ComplexityLimiter(allows_calls=True), 1)
+    _require_size(encoded)
+    return encoded, bytes(places)
 
 
 def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
@@ -251,7 +268,9 @@ def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseI
             return FilteredEvent(leaf.emitter, leaf.topics, place=place)
         return leaf
 
-    return _map_leaves(decode(encoded, dependencies), filtered)
+    _require_size(encoded)
+    plain = _decode(encoded, frozenset(dependencies), _ComplexityLimiter(allows_calls=True), 1)
+    return _map_leaves(plain, filtered)
 
 
 def filtered_event(condition: Condition, place: int) -> FilteredEvent:

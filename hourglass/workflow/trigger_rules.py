@@ -29,6 +29,7 @@ from hourglass.workflow.trigger_conditions import (
     Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
     ChainEvent,
     Condition,
     DataHash,
@@ -96,6 +97,8 @@ def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> 
             return _log_matches(condition, data)
         case ResultDelivered() | DecidedByCode():
             return _log_matches(condition.event, data)
+        case CallReturnsTrue():
+            return condition.accepts(data)
         case AllOf(conditions):
             return all(_evaluate_children(conditions, facts, data, recover))
         case AnyOf(conditions):

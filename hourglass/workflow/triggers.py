@@ -33,6 +33,7 @@ from hourglass.workflow.trigger_conditions import (
     Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
     ChainEvent,
     Comparison,
     Condition,
@@ -325,6 +326,39 @@ def _check_where(where: Callable[..., bool], event: abi_signatures.EventSignatur
         raise TriggerError(f"`where` is called with the {count} arguments of {event.signature}.") from error
     if inspect.iscoroutinefunction(where):
         raise TriggerError("`where` only checks the event's arguments: write it without `async`.")
+
+
+def call_returns_true(contract: Address | str, function: str, *arguments: Any) -> Condition:
+    """Require a view call to return true at the latest confirmed block.
+
+    Unlike `chain_event`, this also holds if the state changed before the phase started. The handler reads the chain at
+    the block in which the call became true, so wait for a state that stays true. A call that reverts is not true.
+    Requires `triggered_by="operators"`.
+
+    Args:
+        contract: The contract's address.
+        function: The signature of a function that returns `bool`, such as "ruled(uint256)".
+        *arguments: The function's arguments.
+
+    Returns:
+        A condition that is stored like a condition computed by code.
+
+    Raises:
+        TriggerError: The address, the signature or an argument is invalid.
+
+    Example:
+        ```python
+        is_ruled = call_returns_true(market, "ruled(uint256)", 7)
+        ```
+    """
+    try:
+        signature = abi_signatures.function(function)
+        calldata = signature.calldata(arguments)
+    except ValueError as error:
+        raise TriggerError(f"not a valid view call: {error}.") from error
+    if signature.output_types not in (None, ("bool",)):
+        raise TriggerError(f"{function!r} must return one bool: compare other values with a `watch`.")
+    return CallReturnsTrue(_parse_address(contract, "a view call's contract"), calldata)
 
 
 def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Condition:

@@ -1,20 +1,23 @@
 """Codecs between handlers' return values and the bytes that operators sign.
 
-Honest operators must produce identical bytes for the same value, so only integers, booleans, strings, bytes and lists
-are supported. Floats are excluded, because machines may round them differently.
+Honest operators must produce identical bytes for the same value, so only integers, booleans, strings, bytes,
+addresses, lists and frozen dataclasses are supported. Floats are excluded, because machines may round them differently.
 """
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, fields, is_dataclass
+from functools import lru_cache
 from types import GenericAlias
-from typing import Any, Generic, TypeVar, get_origin
+from typing import Annotated, Any, ClassVar, Generic, Protocol, TypeVar, get_args, get_origin
 
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.abi import decode as abi_decode
 from hourglass.workflow.abi import encode as abi_encode
+from hourglass.workflow.abi import parse_type
 from hourglass.workflow.abi_signatures import AddressText
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.struct_layout import Layout, layout_of, needs_layout
 
 INT_BITS = 256
 WORD_BYTES = 32
@@ -24,11 +27,18 @@ MAX_ITEMS = 1_024
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+class Struct(Protocol):
+    """An instance of a frozen dataclass."""
+
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class ValueType(Generic[T]):
     """The codec for one result type. `encode` raises HandlerError, and `decode` raises ValueError.
 
-    Codecs are equal if their Python type and ABI type are equal. Their functions are not compared.
+    Codecs are equal if their type names, ABI types and structs are equal. Classes are not compared by identity, because
+    a workflow file that another module also imports is loaded twice.
     """
 
     python_type: type[T]
@@ -37,6 +47,28 @@ class ValueType(Generic[T]):
     """The ABI type, or a description of the format, with which a contract decodes the bytes."""
     to_bytes: Callable[[T], bytes] = field(compare=False)
     from_bytes: Callable[[bytes], T] = field(compare=False)
+    layout: Layout | None = None
+    """The type's structure, if the type contains a dataclass, an address or a sized type."""
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, ValueType):
+            return NotImplemented
+        return (self.name, self.abi, self.structs) == (other.name, other.abi, other.structs)
+
+    def __hash__(self) -> int:
+        return hash((self.name, self.abi))
+
+    @property
+    def structs(self) -> tuple[str, ...]:
+        """The Solidity declarations of the type's dataclasses, innermost first."""
+        return () if self.layout is None else self.layout.structs()
+
+    @property
+    def shape(self) -> Layout | None:
+        """The structure that a composite reducer must match, or None for a series."""
+        return self.layout or (
+            layout_of(self.python_type, self.name) if self.python_type in VALUE_TYPES else None
+        )
 
     @property
     def name(self) -> str:
@@ -50,6 +82,8 @@ class ValueType(Generic[T]):
 
     def encode(self, value: object) -> bytes:
         """Encode a value. Raises HandlerError(HANDLER_WRONG_TYPE) for any other type, including a bool for an int."""
+        if self.layout is not None:
+            return self.to_bytes(value)  # type: ignore[arg-type]
         if isinstance(value, Address):
             value = bytes(value)  # Handlers treat an address such as `ctx.operator` as bytes.
         if isinstance(value, AddressText):
@@ -73,8 +107,27 @@ def type_name(value: object) -> str:
 
 
 def _name_of(python_type: object) -> str:
-    # Use `str` for a generic alias, because `list[int].__name__` is just "list".
-    return python_type.__name__ if type(python_type) is type else str(python_type)
+    origin, arguments = get_origin(python_type), get_args(python_type)
+    if origin is Annotated:
+        return _name_of(arguments[0])
+    if origin in (list, tuple) and arguments:
+        return f"{origin.__name__}[{', '.join(map(_name_of, arguments))}]"
+    if python_type is ...:
+        return "..."
+    return python_type.__name__ if isinstance(python_type, type) else str(python_type)
+
+
+def sort_key(value: object) -> Any:
+    """Return a hashable key that orders values of one type. A dataclass is ordered by all its fields in turn."""
+    if isinstance(value, int | str | bytes):
+        return value
+    if isinstance(value, list | tuple):
+        return tuple(map(sort_key, value))
+    if isinstance(value, Mapping):
+        return sort_key(list(value.items()))
+    if is_dataclass(value):
+        return tuple(sort_key(getattr(value, part.name)) for part in fields(value))
+    return value
 
 
 def in_int256(value: int) -> bool:
@@ -158,6 +211,119 @@ BYTES_LIST: ValueType[list[bytes]] = _list_type(list[bytes], "bytes[]", BYTES)
 TEXTS: ValueType[list[str]] = _list_type(list[str], "string[]", TEXT)
 
 
+# ── Dataclasses ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _layout_type(python_type: Any, layout: Layout) -> ValueType[Any]:
+    """Build the codec that encodes a value like Solidity's `abi.encode(value)`."""
+
+    def to_bytes(value: object) -> bytes:
+        return abi_encode([layout.abi], [_to_abi(value, layout, _name_of(python_type))])
+
+    def from_bytes(data: bytes) -> Any:
+        (raw,) = abi_decode([layout.abi], data)
+        try:
+            value = _from_abi(raw, layout)
+            is_canonical = to_bytes(value) == data
+        except Exception as error:  # `__post_init__` may raise anything for a Byzantine operator's value
+            raise ValueError(f"the data is not a valid {_name_of(python_type)}: {error}") from error
+        if not is_canonical:
+            raise ValueError(f"the constructor of {_name_of(python_type)} changes the decoded value")
+        return value
+
+    return ValueType(python_type, layout.abi, to_bytes, from_bytes, layout)
+
+
+def _to_abi(value: Any, layout: Layout, path: str) -> Any:
+    if layout.item is not None and isinstance(value, list | tuple):
+        if len(value) > MAX_ITEMS:
+            raise HandlerError(
+                Reason.RESULT_TOO_LARGE,
+                f"{path} has {len(value)} items, but at most {MAX_ITEMS} are allowed.",
+            )
+        return [_to_abi(item, layout.item, f"{path}[{index}]") for index, item in enumerate(value)]
+    if layout.fields and _is_instance(value, layout):
+        return [_to_abi(getattr(value, name), part, f"{path}.{name}") for name, part in layout.fields]
+    problem = f"is {type_name(value)}"
+    is_scalar = layout.item is None and not layout.fields
+    if is_scalar and isinstance(value, (str, Address) if layout.kind is Address else layout.kind):
+        try:
+            parse_type(layout.abi).encode(value)
+        except ValueError:
+            # Do not quote the value: the detail is published on the bus, and the value may contain a secret.
+            problem = "is out of range or malformed"
+        else:
+            return value
+    raise HandlerError(Reason.HANDLER_WRONG_TYPE, f"{path} {problem}, but is declared as {layout.solidity}.")
+
+
+def _is_instance(value: Any, layout: Layout) -> bool:
+    kind = type(value)
+    if kind is layout.kind:
+        return True
+    # A workflow file that is loaded twice defines each class twice.
+    is_namesake = kind.__name__ == layout.kind.__name__ and is_dataclass(kind)
+    return is_namesake and [part.name for part in fields(value)] == [name for name, _ in layout.fields]
+
+
+def _from_abi(raw: Any, layout: Layout) -> Any:
+    if layout.item is not None:
+        return layout.kind(_from_abi(item, layout.item) for item in raw)
+    if layout.fields:
+        pairs = zip(layout.fields, raw, strict=True)
+        return layout.kind(**{name: _from_abi(item, part) for (name, part), item in pairs})
+    return raw
+
+
+@lru_cache(256)
+def _struct_type(kind: Any) -> ValueType[Any]:
+    if not (isinstance(kind, type) and is_dataclass(kind)):
+        raise DefinitionError(f"{_name_of(kind)} is not a frozen dataclass.")
+    return _layout_type(kind, layout_of(kind, "the value"))
+
+
+def encode_struct(value: Struct) -> bytes:
+    """Encode a frozen dataclass like Solidity's `abi.encode(value)`.
+
+    Args:
+        value: The dataclass instance.
+
+    Returns:
+        The canonical ABI encoding.
+
+    Raises:
+        DefinitionError: The class is not a frozen dataclass, or has a field of an unsupported type.
+        ValueError: A field's value does not match its type.
+    """
+    try:
+        return _struct_type(type(value)).encode(value)
+    except HandlerError as error:
+        raise ValueError(error.detail) from error
+
+
+def decode_struct(kind: type[T], data: bytes) -> T:
+    """Decode a frozen dataclass like Solidity's `abi.decode(data, (Kind))`, but accept only the canonical encoding.
+
+    Args:
+        kind: The dataclass.
+        data: The ABI-encoded bytes.
+
+    Returns:
+        The dataclass instance.
+
+    Raises:
+        DefinitionError: The class is not a frozen dataclass, or has a field of an unsupported type.
+        ValueError: The data is not a valid encoding, or the class's `__post_init__` rejects the value.
+    """
+    value: T = _struct_type(kind).decode(data)  # type: ignore[arg-type]
+    return value
+
+
+def payload_bytes(payload: bytes | Struct) -> bytes:
+    """Encode a dataclass payload, and return any other payload unchanged. Raises DefinitionError, ValueError."""
+    return encode_struct(payload) if is_dataclass(payload) else payload
+
+
 # ── Codec lookup ────────────────────────────────────────────────────────────────────────────────────────
 
 VALUE_TYPES: dict[object, ValueType[Any]] = {
@@ -167,6 +333,9 @@ VALUE_TYPES: dict[object, ValueType[Any]] = {
 
 def value_type_of(python_type: object, where: str) -> ValueType[Any]:
     """Return the codec for a handler's return annotation. Raises DefinitionError if the type is unsupported."""
+    if needs_layout(python_type):
+        return _layout_type(python_type, layout_of(python_type, f"the result of {where}"))
+    python_type = _without_notes(python_type)
     # Compare instead of looking up the key, because an annotation may be unhashable.
     for known, value_type in VALUE_TYPES.items():
         if python_type == known:
@@ -177,7 +346,16 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
             "return fixed-point integers."
         )
     names = ", ".join(value_type.name for value_type in VALUE_TYPES.values())
-    raise DefinitionError(f"{where} must declare what it returns, one of: {names}.")
+    raise DefinitionError(f"{where} must declare what it returns, one of: {names}, or a frozen dataclass.")
+
+
+def _without_notes(annotation: object) -> object:
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        return _without_notes(arguments[0])
+    if isinstance(annotation, GenericAlias) and origin is list:
+        return GenericAlias(list, tuple(map(_without_notes, arguments)))
+    return annotation
 
 
 def encode_by_runtime_type(value: object) -> bytes:
@@ -188,6 +366,8 @@ def encode_by_runtime_type(value: object) -> bytes:
     kind: object = type(value)
     if isinstance(value, list):
         kind = GenericAlias(list, (type(value[0]) if value else int,))
+    if needs_layout(kind):
+        return value_type_of(kind, "the value").encode(value)
     if kind not in VALUE_TYPES:
         raise ValueError(f"{_name_of(kind)} is not a supported type")
     return VALUE_TYPES[kind].encode(value)

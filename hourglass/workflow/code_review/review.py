@@ -30,6 +30,7 @@ from hourglass.workflow.code_review.rules import (
     find_blocking_rule,
     find_nondeterminism_rule,
 )
+from hourglass.workflow.field_reducers import leaf_reducers
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 
@@ -89,7 +90,7 @@ def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]
             *((event_filter, True, True) for event_filter in event_filters_of(phase.when)),
         ]
         if phase.reducer is not None:
-            entry_points.append((phase.reducer.reduce, True, False))
+            entry_points += [(part.reduce, True, False) for part in leaf_reducers(phase.reducer)]
         findings += _review(entry_points, sources, phase.index, _unreadable_phases(workflow, phase))
     if workflow.task_handler is not None:
         findings += _review([(workflow.task_handler, True, True)], sources, None)

@@ -1,0 +1,110 @@
+"""Evaluates the `call_returns_true` parts of a trigger condition at a confirmed block.
+
+Each call is replaced by a block threshold: the block since which it has returned the awaited value. The usual rules
+then decide whether the condition holds, and at which block the handler reads.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from agent.chain_reads import STATE_RETENTION_BLOCKS
+from hourglass.chain.block_time import require_block
+from hourglass.chain.port import Block, Chain
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
+from hourglass.workflow.trigger_conditions import (
+    UINT256_MAX,
+    AllOf,
+    AnyOf,
+    BlockThreshold,
+    CallReturnsTrue,
+    Condition,
+    Not,
+    leaves_of,
+)
+from hourglass.workflow.trigger_rules import evaluate_from_results
+
+NEVER = BlockThreshold(UINT256_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class ViewCalls:
+    """The outcomes of a condition's view calls at one block."""
+
+    chain: Chain
+    condition: Condition
+    block: Block
+    returned: Mapping[CallReturnsTrue, bool]
+    results: Sequence[tuple[PhaseIndex, bytes | None]]
+
+    @classmethod
+    async def read(
+        cls,
+        chain: Chain,
+        condition: Condition,
+        number: BlockNumber,
+        results: Sequence[tuple[PhaseIndex, bytes | None]],
+    ) -> "ViewCalls | None":
+        """Make the condition's calls at a block, or return None if it has none. Raises ChainError."""
+        calls = dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, CallReturnsTrue))
+        if not calls:
+            return None
+        block = await require_block(chain, BlockNumber(max(number, 0)))
+        returned = {call: await _returns_true(chain, call, block) for call in calls}
+        return cls(chain, condition, block, returned, results)
+
+    async def resolved(self, earliest: BlockNumber) -> Condition:
+        """Return the condition without calls, searching back to `earliest` for their changes. Raises ChainError."""
+
+        async def resolve(node: Condition, negated: bool) -> Condition:
+            # `first_held` dates a result comparison to the attempt's start even if it is false, which would hide the
+            # call's block in any_of(comparison, call).
+            if evaluate_from_results(node, self.results) is negated:
+                return NEVER
+            match node:
+                case Not(child):
+                    return await resolve(child, not negated)
+                case AllOf(children) | AnyOf(children):
+                    parts = tuple([await resolve(child, negated) for child in children])
+                    return AllOf(parts) if isinstance(node, AllOf) != negated else AnyOf(parts)
+                case CallReturnsTrue():
+                    is_met = self.returned[node] != negated
+                    return BlockThreshold(await self._unchanged_since(node, earliest)) if is_met else NEVER
+                case _:
+                    return Not(node) if negated else node
+
+        return await resolve(self.condition, False)
+
+    async def _unchanged_since(self, call: CallReturnsTrue, earliest: BlockNumber) -> int:
+        """Return the block in which the call's outcome last changed, assuming that it changed at most once.
+
+        The search goes backward in doubling steps, so that a recent change needs only recent state. If the endpoint has
+        pruned the change, the result is the oldest block that it still has.
+        """
+        other, same, step = earliest - 1, int(self.block.number), 1
+        while same - other > 1:
+            number = max(same - step, (other + same) // 2)
+            if await self._has_same_outcome(call, BlockNumber(number)):
+                same, step = number, 2 * step
+            else:
+                other = number
+        return same
+
+    async def _has_same_outcome(self, call: CallReturnsTrue, number: BlockNumber) -> bool:
+        block = await require_block(self.chain, number)
+        try:
+            return await _returns_true(self.chain, call, block) == self.returned[call]
+        except ChainError as error:
+            if error.reason is not Reason.ENDPOINT_REFUSED:
+                raise
+            if (await self.chain.head()).number - number <= STATE_RETENTION_BLOCKS:
+                raise
+            return False
+
+
+async def _returns_true(chain: Chain, call: CallReturnsTrue, block: Block) -> bool:
+    try:
+        return call.accepts(await chain.call_at(call.contract, call.calldata, block))
+    except RevertedError:
+        return False

@@ -1,0 +1,277 @@
+"""Reducers for dataclasses and lists, built from a reducer for each part.
+
+Each name contains the names of its parts, so changing a part changes the workflow's definition.
+"""
+
+import hashlib
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from fractions import Fraction
+from typing import Any
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.reducers import Reducer, Tolerance, Weighed, majority, with_stake, zero_tolerance
+from hourglass.workflow.struct_layout import Layout
+from hourglass.workflow.value_codecs import MAX_ITEMS, sort_key
+
+HALF = Fraction(1, 2)
+MAX_NAME_CHARACTERS = 512
+"""A longer name is replaced by its hash, so that it fits in a phase's metadata."""
+SHARE = re.compile(r"(\d{1,4})/([1-9]\d{0,3})|(\d{1,2}(?:\.\d{1,2})?)%")
+
+
+@dataclass(frozen=True)
+class CompositeReducer(Reducer[Any]):
+    """A reducer that applies only to a dataclass or a list."""
+
+    parts: Mapping[str | None, Reducer[Any]] = field(kw_only=True, repr=False, compare=False)
+    """The reducer of each field by name. For a list, the reducer of its items under None, if it has one."""
+    counts_stake: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    """True if an empty list counts as a vote against every item, as in `common_items`."""
+
+
+def by_field(**reducers: Reducer[Any]) -> Reducer[Any]:
+    """Reduce each field of a dataclass independently.
+
+    The result can be a combination that no operator observed, such as the winning outcome with the confidence of an
+    operator that voted against it. If the other fields describe one field, use `by_majority`.
+
+    It tolerates as much Byzantine stake as its weakest part.
+
+    Args:
+        **reducers: A reducer for every field, by field name.
+
+    Returns:
+        A reducer for the dataclass.
+
+    Raises:
+        DefinitionError: No reducer is given, or an argument is not a reducer.
+
+    Example:
+        ```python
+        quote = by_field(bid=stake_weighted_median, ask=stake_weighted_median)
+        ```
+    """
+    _require_reducers("by_field", reducers)
+
+    def reduce(observations: Sequence[Weighed[Any]]) -> Any:
+        backed = with_stake(observations)
+        values = {name: part.reduce(_column(backed, name)) for name, part in sorted(reducers.items())}
+        return replace(backed[0].value, **values)
+
+    return CompositeReducer(
+        _name("by_field", _named_parts(reducers)),
+        reduce,
+        tolerance=_weakest(part.tolerance for _, part in sorted(reducers.items())),
+        parts={**reducers},
+    )
+
+
+def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
+    """Decide one field of a dataclass by `majority`, and reduce the other fields among the operators that won.
+
+    There is no result unless one value of `key` has more than half of the observing stake. The winners may hold little
+    more than half of that stake, so each other field tolerates only half of what its reducer tolerates alone. The
+    exception is `common_items`, whose share still refers to all observing stake.
+
+    Args:
+        key: The name of the field that operators vote on.
+        **reducers: A reducer for every other field, by field name.
+
+    Returns:
+        A reducer for the dataclass.
+
+    Raises:
+        DefinitionError: No reducer is given, an argument is not a reducer, or `key` has a reducer.
+
+    Example:
+        ```python
+        answer = by_majority("outcome", confidence=stake_weighted_median, sources=common_items("1/3"))
+        ```
+    """
+    _require_reducers("by_majority", reducers)
+    if not isinstance(key, str) or not key.isidentifier() or key in reducers:
+        raise DefinitionError(
+            f"by_majority: pass the name of the deciding field first, and no reducer for that field, not {key!r}."
+        )
+    counting = {
+        name for name, part in reducers.items() if isinstance(part, CompositeReducer) and part.counts_stake
+    }
+
+    def reduce(observations: Sequence[Weighed[Any]]) -> Any:
+        backed = with_stake(observations)
+        winner = sort_key(majority.reduce(_column(backed, key)))
+        winners = [one for one in backed if sort_key(getattr(one.value, key)) == winner]
+        losers = Weighed[Any]([], sum(one.weight for one in backed) - sum(one.weight for one in winners))  # type: ignore[arg-type]
+        values = {
+            name: part.reduce(_column(winners, name) + ([losers] if name in counting else []))
+            for name, part in sorted(reducers.items())
+        }
+        return replace(winners[0].value, **values)
+
+    tolerances = (
+        part.tolerance if name in counting else _halved(part.tolerance)
+        for name, part in sorted(reducers.items())
+    )
+    return CompositeReducer(
+        _name("by_majority", [key, *_named_parts(reducers)]),
+        reduce,
+        tolerance=_weakest([majority.tolerance, *tolerances]),
+        parts={key: majority, **reducers},
+    )
+
+
+def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[Any]:
+    """Reduce lists position by position, ignoring lists of another length.
+
+    With `length`, it tolerates as much Byzantine stake as `reduce`. Without it, the length is decided by `majority`,
+    which halves the tolerance if honest operators observe different lengths.
+
+    Args:
+        reduce: The reducer for each position.
+        length: The number of items that every honest operator returns.
+
+    Returns:
+        A reducer for lists.
+
+    Raises:
+        DefinitionError: `reduce` is not a reducer, or `length` is not 1 to 1,024.
+
+    Example:
+        ```python
+        basket = by_element(stake_weighted_median, length=3)
+        ```
+    """
+    _require_reducers("by_element", {"reduce": reduce})
+    if length is not None and (type(length) is not int or not 1 <= length <= MAX_ITEMS):
+        raise DefinitionError(f"by_element: `length` must be 1 to {MAX_ITEMS:,}, not {length!r}.")
+
+    def reduce_lists(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
+        count = length or majority.reduce([Weighed(len(one.value), one.weight) for one in observations])
+        lists = with_stake([one for one in observations if len(one.value) == count])
+        return [
+            reduce.reduce([Weighed(one.value[index], one.weight) for one in lists]) for index in range(count)
+        ]
+
+    return CompositeReducer(
+        _name("by_element", [_part_name(reduce), *([f"length={length}"] if length else [])]),
+        reduce_lists,
+        tolerance=reduce.tolerance if length else _halved(reduce.tolerance),
+        parts={None: reduce},
+    )
+
+
+def common_items(share: str = "1/3") -> Reducer[Any]:
+    """Return the sorted, distinct items that more than a share of the observing stake listed, which may be none.
+
+    Byzantine stake up to that share cannot add an item that no honest operator listed. Repeating an item does not add
+    weight. The result can be longer than any one observation: with "1/3", up to three times as long.
+
+    Args:
+        share: A fraction such as "1/3" or a percentage such as "50%", above 0 and below 1.
+
+    Returns:
+        A reducer for lists.
+
+    Raises:
+        DefinitionError: The share is malformed or out of range.
+    """
+    match = SHARE.fullmatch(share) if isinstance(share, str) else None
+    needed = Fraction(0) if match is None else Fraction(match[3]) / 100 if match[3] else Fraction(share)
+    if not 0 < needed < 1:
+        raise DefinitionError(
+            f'common_items: write a share between 0 and 1, as "1/3" or "50%", not {share!r}.'
+        )
+
+    def reduce(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
+        backed, items, stake = with_stake(observations), dict[Any, Any](), Counter[Any]()
+        for one in backed:
+            listed = {sort_key(item): item for item in one.value}
+            items.update(listed)
+            stake.update(dict.fromkeys(listed, one.weight))
+        bar = needed.numerator * sum(one.weight for one in backed)
+        return [items[key] for key in sorted(key for key in items if stake[key] * needed.denominator > bar)]
+
+    # With 1 - share, Byzantine operators can remove an item that every honest operator listed.
+    tolerance = Tolerance(min(needed, 1 - needed))
+    return CompositeReducer(
+        f"common_items({needed})", reduce, tolerance=tolerance, parts={}, counts_stake=True
+    )
+
+
+def require_fit(reducer: Reducer[Any], layout: Layout | None, where: str) -> None:
+    """Raise DefinitionError unless a composite reducer matches the type's lists and fields exactly."""
+    if not isinstance(reducer, CompositeReducer):
+        return
+    where, named = f"{where}: {reducer.name.partition('(')[0]}", {name for name in reducer.parts if name}
+    found = "this type" if layout is None else layout.solidity
+    if not named:
+        if layout is None or layout.item is None:
+            raise DefinitionError(f"{where} reduces lists, not {found}.")
+        for part in reducer.parts.values():
+            require_fit(part, layout.item, where)
+        return
+    if layout is None or not layout.fields:
+        raise DefinitionError(f"{where} reduces dataclasses, not {found}.")
+    fields = dict(layout.fields)
+    if unknown := sorted(named - fields.keys()):
+        raise DefinitionError(f"{where} names `{unknown[0]}`, but {found}'s fields are {', '.join(fields)}.")
+    for name, part_layout in fields.items():
+        if name not in named:
+            raise DefinitionError(f"{where} has no reducer for {found}.{name}: add `{name}=…`.")
+        require_fit(reducer.parts[name], part_layout, f"{where}, field `{name}`")
+
+
+def leaf_reducers(reducer: Reducer[Any]) -> list[Reducer[Any]]:
+    """Return the reducers that a composite reducer is built from, or the reducer itself if it is not composite."""
+    if not isinstance(reducer, CompositeReducer):
+        return [reducer]
+    return [leaf for part in reducer.parts.values() for leaf in leaf_reducers(part)]
+
+
+def _column(observations: Iterable[Weighed[Any]], name: str) -> list[Weighed[Any]]:
+    return [Weighed(getattr(one.value, name), one.weight) for one in observations]
+
+
+def _require_reducers(factory: str, reducers: Mapping[str, object]) -> None:
+    if not reducers:
+        raise DefinitionError(
+            f"{factory} needs a reducer for each field, such as `price=stake_weighted_median`."
+        )
+    for name, part in reducers.items():
+        if not isinstance(part, Reducer):
+            hint = "call it with its arguments, or decorate your function with @reducer(name)"
+            raise DefinitionError(f"{factory}: `{name}` is not a Reducer: {hint}.")
+
+
+def _part_name(part: Reducer[Any]) -> str:
+    # Quote custom names, which may contain commas and parentheses, so that two reducers never share a name.
+    is_plain = isinstance(part, CompositeReducer) or part.tolerance is not None
+    return part.name if is_plain else json.dumps(part.name)
+
+
+def _named_parts(reducers: Mapping[str, Reducer[Any]]) -> list[str]:
+    return [f"{name}={_part_name(part)}" for name, part in sorted(reducers.items())]
+
+
+def _name(factory: str, arguments: Sequence[str]) -> str:
+    listed = ",".join(arguments)
+    if len(listed) > MAX_NAME_CHARACTERS:
+        listed = f"sha256:{hashlib.sha256(listed.encode()).hexdigest()}"
+    return f"{factory}({listed})"
+
+
+def _halved(tolerance: Tolerance | None) -> Tolerance | None:
+    return None if tolerance is None else replace(tolerance, share=tolerance.share * HALF)
+
+
+def _weakest(tolerances: Iterable[Tolerance | None]) -> Tolerance | None:
+    """Return the lowest tolerance. A custom part makes it unknown, unless another part tolerates nothing."""
+    listed = list(tolerances)
+    weakest = min((one for one in listed if one is not None), key=lambda one: one.share, default=None)
+    if weakest is not None and not weakest.share:
+        return zero_tolerance(f"{weakest.weakness}, in one field")
+    return None if None in listed else weakest

@@ -1,0 +1,38 @@
+"""The size limit of an observation, which keeps a proposal with every operator's observation within one message.
+
+A phase opts in to large observations through its definition. Nodes of earlier releases drop a proposal that contains
+one, so without the opt-in a single operator could stall an existing workflow in a network of mixed releases.
+"""
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow import abi
+from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, MAX_OBSERVATION_BYTES, PhaseDefinition
+from hourglass.workflow.phases import PhaseType
+
+LARGE_PREFIX = "observations=large "
+"""The prefix of the reducer name in the metadata of a COORDINATION phase that allows large observations."""
+PROPOSAL_BYTES = 1_048_576
+"""The size limit of a message on the bus."""
+ENTRY_OVERHEAD_BYTES = 128
+"""An entry's address, signature and framing take 93 bytes. The rest is its share of the proposal's other fields."""
+
+
+def encode_coordination(reducer: str, is_large: bool) -> bytes:
+    """Encode a COORDINATION phase's metadata. Raises DefinitionError if the reducer's name is reserved."""
+    if reducer.startswith(LARGE_PREFIX):
+        raise DefinitionError(f"a reducer's name can't begin with {LARGE_PREFIX!r}.")
+    return abi.encode(["string"], [LARGE_PREFIX + reducer if is_large else reducer])
+
+
+def allows_large_observations(phase: PhaseDefinition) -> bool:
+    """Return True if the phase's definition opts in to large observations."""
+    name = phase.metadata[2 * abi.WORD :]
+    return phase.phase_type is PhaseType.COORDINATION and name.startswith(LARGE_PREFIX.encode())
+
+
+def observation_limit(phase: PhaseDefinition, operators: int) -> int:
+    """Return the maximum size in bytes of an observation, given the size of the attempt's operator table."""
+    if not allows_large_observations(phase):
+        return MAX_OBSERVATION_BYTES
+    share = PROPOSAL_BYTES // max(operators, 1) - ENTRY_OVERHEAD_BYTES
+    return max(MAX_OBSERVATION_BYTES, min(share, MAX_LARGE_OBSERVATION_BYTES))
