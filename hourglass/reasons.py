@@ -592,6 +592,24 @@ class Reason(Enum):
         "The process ran out of memory or was killed, or a handler exited the interpreter.",
         "The agent restarts the process for the next request. See the agent's log for the process's last output.",
     )
+    SANDBOX_UNAVAILABLE = (
+        "sandbox_unavailable", Fault.OPERATOR,
+        "The code must run in the sandbox, which this host cannot provide.",
+        "Landlock, seccomp or libseccomp is missing or disabled, or a system call filter around the agent blocks it.",
+        "Use Linux 5.13 or later with Landlock enabled, and install libseccomp2. See docs/operators/sandbox.md.",
+    )
+    SANDBOX_EXPOSES_SECRET = (
+        "sandbox_exposes_secret", Fault.OPERATOR,
+        "The sandbox would let the code read the operator's files, so the code does not run.",
+        "A key, the journal, the settings or the release folder lies inside Python's libraries or a workflow's folder.",
+        "Move the named file out of the readable folder, for example to /etc/hourglass or /var/lib/hourglass.",
+    )
+    SANDBOX_VIOLATION = (
+        "sandbox_violation", Fault.AUTHOR,
+        "The agent killed the confined process that runs the handlers.",
+        "The code exceeded the operator's memory or thread limit, or interfered with the pipe to the agent.",
+        "Use less memory or fewer threads, or ask operators to raise `limits`. The next request starts a new process.",
+    )
     PERFORMER_UNREACHABLE = (
         "performer_unreachable", Fault.OPERATOR,
         "The performer does not respond.",

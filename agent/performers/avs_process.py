@@ -54,7 +54,7 @@ async def log_lines(event: str, descriptor: int) -> None:
     began = clock()
     try:
         while True:
-            line = await _next_line(reader)
+            line = await next_line(reader)
             if not line:
                 return
             log.info(event, line=line.decode("utf-8", errors="replace").rstrip())
@@ -66,10 +66,11 @@ async def log_lines(event: str, descriptor: int) -> None:
         transport.close()
 
 
-async def _next_line(reader: asyncio.StreamReader) -> bytes:
+async def next_line(reader: asyncio.StreamReader, skip_delay_s: float = 0.0) -> bytes:
     """Return the next line, or nothing at the end of the pipe.
 
-    A line that exceeds the reader's limit is skipped whole, since its remainder could start inside a secret.
+    A line that exceeds the reader's limit is skipped whole, since its remainder could start inside a secret. The
+    delay follows each skipped buffer, so that an endless line cannot keep the agent busy.
     """
     is_skipping = False
     while True:
@@ -78,6 +79,7 @@ async def _next_line(reader: asyncio.StreamReader) -> bytes:
         except asyncio.LimitOverrunError as error:
             await reader.readexactly(error.consumed)
             is_skipping = True
+            await asyncio.sleep(skip_delay_s)
         except asyncio.IncompleteReadError as error:
             return b"" if is_skipping else error.partial
         else:

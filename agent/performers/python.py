@@ -1,30 +1,47 @@
 """Runs Python workflows in a child process.
 
 A handler is the AVS's code, and can block the event loop, exhaust memory or exit the interpreter. In its own process it
-can be killed without affecting the agent, and it has no access to the agent's keys. The worker process is restarted on
-demand after it dies. A handler that times out is cancelled, and a worker that does not confirm the cancellation is
-killed.
+can be killed without affecting the agent. Only a confined process is also kept from the agent's files. The worker
+process is restarted on demand after it dies or is stopped. A handler that times out is cancelled, and a worker that
+does not confirm the cancellation is killed. Everything that a worker sends is untrusted.
 """
 
 import asyncio
 import re
+import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
-from typing import Any
+from typing import Any, NoReturn
 
 import structlog
 
 from agent.performers.port import PerformerCall, Reduction
+from agent.performers.python_calls import Service
+from agent.performers.python_messages import (
+    HANDLER_REASONS,
+    LOAD_REASONS,
+    Hello,
+    ProtocolError,
+    parse_hello,
+    permitted_reason,
+)
 from agent.performers.python_process import PythonProcess, start_process
+from agent.performers.source_files import hash_sources
+from agent.sandbox.confinement import Confinement
+from agent.sandbox.output import escape
+from agent.sandbox.support import require_confined
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
-from hourglass.reasons import Reason, reason_by_code
+from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.redaction import redact, truncate
-from hourglass.workflow.chain_reads import ChainReader, SeenEvent, pack_event
+from hourglass.workflow.chain_reads import SeenEvent, pack_event, serve_chain_read
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.series import TickValue
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode_filtered
 
@@ -35,8 +52,10 @@ that takes longer is considered stuck.
 """
 MAX_ERROR_CHARACTERS = 2_000
 """Maximum length of an exception message in the agent's log. Refusals on the bus are truncated further."""
+MAX_LOCATION_CHARACTERS = 300
 CODE_LOCATION = re.compile(r" \([^()\n]{1,255}, line \d+\)\Z")
 
+Value = bytes | list[bytes] | None
 log = structlog.get_logger(__name__)
 
 
@@ -47,6 +66,9 @@ class PythonPerformer:
     specs: tuple[str, ...]
     environment: Mapping[str, str]
     _tasks: asyncio.TaskGroup
+    confinement: Confinement | None = None
+    release: bytes | None = None
+    """The digest of the release that the workflows belong to."""
     _workflow_indices: dict[bytes, int | None] = field(default_factory=dict)
     """The worker's workflow index for each definition hash. None if a reload or restart no longer provides the
     definition.
@@ -65,21 +87,38 @@ class PythonPerformer:
     _draining: set[PythonProcess] = field(default_factory=set)
     """Workers with outdated code that are still finishing calls after a reload."""
     _starting: asyncio.Task[PythonProcess | ConfigError] | None = None
+    _active_requests: int = 0
+    _last_used: float = field(default_factory=time.monotonic)
     _ids: Iterator[int] = field(default_factory=count)
     _time_limits: SharedTimeouts = field(default_factory=SharedTimeouts)
 
     @classmethod
     @asynccontextmanager
     async def start(
-        cls, specs: Sequence[str], environment: Mapping[str, str]
+        cls,
+        specs: Sequence[str],
+        environment: Mapping[str, str],
+        *,
+        confinement: Confinement | None = None,
+        release: bytes | None = None,
     ) -> AsyncIterator["PythonPerformer"]:
         """Start the worker process, and stop it on exit.
 
-        Raises ConfigError with CODE_DOES_NOT_LOAD if a workflow fails to load, PERFORMER_CRASHED if the worker dies or
-        times out while loading, or UNKNOWN_NAME if two workflows have a task handler.
+        Args:
+            specs: The workflows, as `module:name` or `file.py:name`.
+            environment: Variables for the worker process.
+            confinement: The sandbox, which is applied before any workflow code is imported.
+            release: A release's digest, which becomes part of each definition. A release handles no TaskMailbox tasks.
+
+        Raises:
+            ConfigError: CODE_DOES_NOT_LOAD if a workflow fails to load, PERFORMER_CRASHED if the worker dies or times
+                out while loading, UNKNOWN_NAME if two workflows have a task handler, or one of the SANDBOX reasons.
+            ValueError: A release was given without a confinement.
         """
+        if release is not None and confinement is None:
+            raise ValueError(f"release 0x{release.hex()} needs a confinement")
         async with asyncio.TaskGroup() as tasks:
-            performer = cls(tuple(specs), environment, tasks)
+            performer = cls(tuple(specs), environment, tasks, confinement, release)
             try:
                 await performer._start()
                 yield performer
@@ -100,15 +139,42 @@ class PythonPerformer:
         """True if one of the workflows has a handler for TaskMailbox tasks."""
         return self._task_workflow_index is not None
 
+    @property
+    def is_running(self) -> bool:
+        """True if a worker process is running or starting."""
+        return self._starting is not None or (self._worker is not None and self._worker.alive)
+
+    async def stop_if_idle(self, idle_s: float = 0.0) -> bool:
+        """Stop the worker if it has had no request for `idle_s` seconds, and return True if it was stopped.
+
+        The loaded definitions stay known, and the next request starts a new worker.
+        """
+        worker = self._worker
+        is_busy = self._active_requests or self._starting is not None
+        if worker is None or is_busy or time.monotonic() - self._last_used < idle_s:
+            return False
+        self._worker = None
+        if not worker.alive:
+            return False
+        await worker.close()
+        return True
+
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of a phase or task and return its encoded value."""
         kind = "task" if work.kind is ContractKind.TASK else "perform"
-        value: bytes = await self._request_for_call(work, timeout_s, kind=kind)
+        value = _require_bytes(await self._request_for_call(work, timeout_s, kind=kind))
+        if PLANS[work.phase_type].ticks:
+            try:
+                TickValue.decode(value)
+            except ValueError:
+                _reject_value("a tick's value")
         return value
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, if it has one."""
-        seen: list[bytes] | None = await self._request_for_call(work, timeout_s, kind="watch")
+        seen = await self._request_for_call(work, timeout_s, kind="watch")
+        if isinstance(seen, bytes):
+            _reject_value("a list")
         return seen
 
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
@@ -117,18 +183,25 @@ class PythonPerformer:
 
     async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        encoded, indices = await self._request_for_call(work, timeout_s, kind="condition")
-        return decode_filtered(encoded, indices, [index for index, _ in work.results])
+        match await self._request_for_call(work, timeout_s, kind="condition"):
+            case [bytes(encoded), bytes(indices)]:
+                with suppress(ValueError):
+                    return decode_filtered(encoded, indices, [index for index, _ in work.results])
+        _reject_value("a valid condition")
 
     async def first_accepted(
         self, work: PerformerCall, index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
         packed = [pack_event(event) for event in events]
-        accepted: bytes = await self._request_for_call(
-            work, timeout_s, kind="accept", place=index, events=packed
+        accepted = _require_bytes(
+            await self._request_for_call(work, timeout_s, kind="accept", place=index, events=packed)
         )
-        return int.from_bytes(accepted, "big") if accepted else None
+        if not accepted:
+            return None
+        if (position := int.from_bytes(accepted, "big")) >= len(events):
+            _reject_value("the index of an event")
+        return position
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Run the phase's reducer."""
@@ -136,8 +209,9 @@ class PythonPerformer:
             "phase": reduction.phase_index,
             "observations": [(value, str(weight)) for value, weight in reduction.observations],
         }
-        value: bytes = await self._request(reduction.definition_hash, timeout_s, kind="reduce", **request)
-        return value
+        return _require_bytes(
+            await self._request(reduction.definition_hash, timeout_s, {}, {"kind": "reduce", **request})
+        )
 
     def _workflow_index(self, definition: bytes | None) -> int:
         if definition is None:
@@ -156,13 +230,40 @@ class PythonPerformer:
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition.hex()}.{changed}")
         return index
 
-    async def _request_for_call(self, work: PerformerCall, timeout_s: float, **request: Any) -> Any:
+    def _services(self, work: PerformerCall) -> dict[str, Service]:
+        """Return the agent's services that this call's code may use, by the name that the worker calls them."""
+        services: dict[str, Service] = {}
+        if work.chain is not None:
+            services["chain"] = partial(serve_chain_read, work.chain.source)
+        return services
+
+    async def _request_for_call(self, work: PerformerCall, timeout_s: float, **request: Any) -> Value:
         definition = work.definition_hash if work.kind is ContractKind.PHASE else None
-        return await self._request(definition, timeout_s, work.chain, **request, **build_worker_request(work))
+        return await self._request(
+            definition, timeout_s, self._services(work), request | build_worker_request(work)
+        )
 
     async def _request(
-        self, definition: bytes | None, timeout_s: float, reader: ChainReader | None = None, **request: Any
-    ) -> Any:
+        self,
+        definition: bytes | None,
+        timeout_s: float,
+        services: Mapping[str, Service],
+        request: dict[str, Any],
+    ) -> Value:
+        self._active_requests += 1
+        try:
+            return await self._exchange(definition, timeout_s, services, request)
+        finally:
+            self._active_requests -= 1
+            self._last_used = time.monotonic()
+
+    async def _exchange(
+        self,
+        definition: bytes | None,
+        timeout_s: float,
+        services: Mapping[str, Service],
+        request: dict[str, Any],
+    ) -> Value:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         worker = self._worker
@@ -173,7 +274,7 @@ class PythonPerformer:
         request_id = next(self._ids)
         future = worker.request({"id": request_id, "workflow": index, **request})
         try:
-            with worker.serving_reads(request_id, reader):
+            with worker.calls.serving(request_id, services) as calls:
                 response = await self._time_limits.wait(future, deadline - loop.time())
         except TimeoutError as error:
             await self._cancel(worker, request_id)
@@ -185,11 +286,15 @@ class PythonPerformer:
             if worker.alive:
                 worker.send({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
             raise
-        if "value" in response:
-            return response["value"]
-        raise HandlerError(
-            reason_by_code(response["reason"]) or Reason.HANDLER_FAILED, _truncate_error(response["detail"])
-        )
+        if response.reason is None:
+            return response.value
+        permitted = HANDLER_REASONS | calls.reasons | ({Reason.NOT_AHEAD} if request.get("ahead") else set())
+        reason = permitted_reason(response.reason, permitted, Reason.HANDLER_FAILED)
+        raise HandlerError(reason, self._error_text(response.detail))
+
+    def _error_text(self, detail: str) -> str:
+        text = _truncate_error(detail)
+        return text if self.confinement is None else escape(text)
 
     async def _restart_worker(self, timeout_s: float) -> PythonProcess:
         try:
@@ -199,6 +304,9 @@ class PythonPerformer:
             detail = f"The worker process was restarting and was not ready after {timeout_s:.0f} s."
             raise HandlerError(Reason.PERFORMER_CRASHED, detail) from error
         except ConfigError as error:
+            if self.release is not None:
+                # A release's files never change, so the failure keeps its own reason.
+                raise HandlerError(error.reason, error.detail) from error
             # The code loaded at agent startup, so a failure now is the operator's fault, not the workflow author's.
             raise HandlerError(Reason.PERFORMER_CRASHED, error.detail) from error
         if not worker.alive:
@@ -258,14 +366,17 @@ class PythonPerformer:
 
     async def _new_worker(self) -> PythonProcess | ConfigError:
         try:
-            worker = await start_process(self.specs, self.environment, self._tasks)
+            sources = await self._confined_sources()
+            worker = await start_process(
+                self.specs, self.environment, self._tasks, self.confinement, self.release
+            )
             try:
-                await self._read_handshake(worker)
+                self._adopt(await self._read_hello(worker), sources)
             except BaseException:
                 await worker.close()
                 raise
             self._tasks.create_task(worker.dispatch_responses())
-            self._worker = worker
+            self._worker, self._last_used = worker, time.monotonic()
             return worker
         except ConfigError as error:
             return error
@@ -277,47 +388,83 @@ class PythonPerformer:
         finally:
             self._starting = None
 
-    async def _read_handshake(self, worker: PythonProcess) -> None:
-        """Read the worker's first message, which lists the loaded workflows. Raises ConfigError if loading failed."""
+    async def _confined_sources(self) -> dict[str, str] | None:
+        """Hash the files to watch for a confined worker, whose own list could make the agent read any path."""
+        if self.confinement is None:
+            return None
+        return {} if self.release is not None else await asyncio.to_thread(hash_sources, self.specs)
+
+    async def _read_hello(self, worker: PythonProcess) -> Hello:
+        """Read the worker's description of its workflows. Raises ConfigError if it sends no valid one."""
         failure_text = "the worker process exited while loading"
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                hello = await worker.receive()
+                if self.confinement is not None:
+                    require_confined(await worker.receive())
+                if (message := await worker.receive()) is not None:
+                    return parse_hello(message, len(self.specs))
         except TimeoutError:
-            hello, failure_text = None, f"not loaded within {START_TIMEOUT_S:.0f} s"
-        if hello is None or "loaded" not in hello:
-            # Report a crash rather than a code error, because a retry may succeed, for example on a host that just
-            # booted.
-            hello = hello or {"failed": failure_text, "reason": Reason.PERFORMER_CRASHED.code}
-            self.files_tried = self.files_tried | hello.get("sources", {})
-            reason = reason_by_code(hello["reason"]) or Reason.CODE_DOES_NOT_LOAD
-            failed = hello["failed"]
-            where = "" if failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
-            raise ConfigError(reason, f"{where}{failed}.")
-        task_handlers = [index for index, workflow in enumerate(hello["loaded"]) if workflow["takes_tasks"]]
+            failure_text = f"not loaded within {START_TIMEOUT_S:.0f} s"
+        except ProtocolError as error:
+            worker.kill_for_violation(f"The process sent {error}.")
+        # Report a crash rather than a code error, because a retry may succeed, for example on a host that just booted.
+        detail = worker.kill_reason or f"{failure_text}."
+        raise ConfigError(worker.failure_reason, f"{', '.join(self.specs)}: {detail}")
+
+    def _adopt(self, hello: Hello, own_sources: dict[str, str] | None) -> None:
+        """Record the workflows that a new worker has loaded. Raises ConfigError if loading failed."""
+        sources = hello.sources if own_sources is None else own_sources
+        if hello.loaded is None:
+            self.files_tried = self.files_tried | sources
+            reason = permitted_reason(hello.reason, LOAD_REASONS, Reason.CODE_DOES_NOT_LOAD)
+            where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
+            raise ConfigError(reason, f"{where}{self._error_text(hello.failed)}.")
+        task_handlers = [
+            index
+            for index, workflow in enumerate(hello.loaded)
+            if workflow.takes_tasks and self.release is None
+        ]
         if len(task_handlers) > 1:
             both = " and ".join(self.specs[index] for index in task_handlers)
             raise ConfigError(
                 Reason.UNKNOWN_NAME, f"Only one task handler is allowed, but {both} each have one."
             )
+        loaded = dict(zip(self.specs, hello.loaded, strict=True))
+        definitions = {spec: workflow.definition for spec, workflow in loaded.items() if workflow.definition}
+        if self.release is not None and self.definitions and definitions != self.definitions:
+            raise ConfigError(
+                Reason.CODE_DOES_NOT_LOAD, "The release defined different workflows when it was loaded again."
+            )
         self._task_workflow_index = task_handlers[0] if task_handlers else None
-        loaded = dict(zip(self.specs, hello["loaded"], strict=True))
-        self.definitions = {
-            spec: workflow["definition"] for spec, workflow in loaded.items() if workflow["definition"]
-        }
-        indices = {definition: self.specs.index(spec) for spec, definition in self.definitions.items()}
+        self.definitions = definitions
+        indices = {definition: self.specs.index(spec) for spec, definition in definitions.items()}
         self._workflow_indices = dict.fromkeys(self._workflow_indices) | indices
         self._poll_intervals = {
-            (workflow["definition"], phase): seconds
+            (workflow.definition, phase): seconds
             for workflow in loaded.values()
-            for phase, seconds in workflow["look_every"]
+            if workflow.definition
+            for phase, seconds in workflow.look_every
         }
-        self.files = self.files_tried = hello["sources"]
+        self.files = self.files_tried = sources
+
+
+def _require_bytes(value: Value) -> bytes:
+    if not isinstance(value, bytes):
+        _reject_value("bytes")
+    return value
+
+
+def _reject_value(expected: str) -> NoReturn:
+    raise HandlerError(Reason.HANDLER_WRONG_TYPE, f"The worker process did not return {expected}.")
 
 
 def _truncate_error(detail: str) -> str:
     """Redact and truncate the worker's error, and keep the file and line at its end."""
-    location = CODE_LOCATION.search(detail) if len(detail) > MAX_ERROR_CHARACTERS else None
+    location = (
+        CODE_LOCATION.search(detail, len(detail) - MAX_LOCATION_CHARACTERS)
+        if len(detail) > MAX_ERROR_CHARACTERS
+        else None
+    )
     if location is None:
         return truncate(detail, MAX_ERROR_CHARACTERS)
     return truncate(detail[: location.start()], MAX_ERROR_CHARACTERS) + redact(location[0])

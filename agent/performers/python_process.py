@@ -1,14 +1,14 @@
 """The agent's handle to a Python worker process and its pipes. See `agent.performers.python`."""
 
 import asyncio
+import json
 import os
 import signal
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, cast
 
 import msgpack
 import structlog
@@ -20,17 +20,33 @@ from agent.performers.avs_process import (
     log_lines,
     open_pipe_reader,
 )
+from agent.performers.python_calls import BYTES_PER_ITEM, CallServer
+from agent.performers.python_messages import (
+    Call,
+    Message,
+    MessageDecoder,
+    ProtocolError,
+    Response,
+    parse_message,
+)
+from agent.sandbox.confinement import Confinement, confined_environment
+from agent.sandbox.output import log_untrusted_lines
+from agent.sandbox.quota import Quota
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.chain_reads import ChainReader, ChainSource, serve_chain_read
 
 WORKER = Path(__file__).with_name("python_worker.py")
 READ_BYTES = 65_536
 """Bytes read at a time, equal to the default capacity of a pipe."""
 STACK_DUMP_WAIT_S = 0.1
 """Time for a stuck worker to dump its stack trace. The dump runs in a signal handler and needs no event loop."""
+WRITABLE_BYTES, WRITABLE_POLL_S = 2**20, 0.01
+"""Answers to calls wait while more than this is queued for the worker."""
+MAX_UNREAD_BYTES = 64 * 2**20
+"""A confined worker that leaves more than this unread is killed."""
+BYTES_PER_TOKEN = 8_192
+"""A large message counts as several against the quota's message rate."""
 
-Message = dict[str, Any]
 log = structlog.get_logger(__name__)
 
 
@@ -43,17 +59,30 @@ class PythonProcess:
     responses: asyncio.StreamReader
     responses_transport: asyncio.ReadTransport
     output: asyncio.Task[None]
-    pending: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
+    quota: Quota | None = None
+    """The author's quota, if the process is confined."""
+    calls: CallServer = field(init=False)
+    pending: dict[int, asyncio.Future[Response]] = field(default_factory=dict)
     alive: bool = True
     """False once the response pipe has closed, which can happen before the process is reaped."""
     kill_reason: str = ""
     """The reason why the agent killed the process, if it did."""
+    has_violated: bool = False
+    """True if the agent killed the process for exceeding a limit or breaking the protocol."""
     _unsent: list[bytes] = field(default_factory=list)
-    _unpacker: msgpack.Unpacker = field(default_factory=lambda: msgpack.Unpacker(max_buffer_size=0))
-    _sources: dict[int, ChainSource] = field(default_factory=dict)
-    """The chain source that serves each request's reads, by request ID."""
-    _reads: dict[int, set[asyncio.Task[None]]] = field(default_factory=dict)
-    """The chain reads in progress, by request ID."""
+    _unsent_bytes: int = 0
+    _decoder: MessageDecoder = field(default_factory=MessageDecoder)
+    _supervisor: asyncio.Task[None] | None = None
+
+    def __post_init__(self) -> None:
+        slots = {} if self.quota is None else self.quota.call_slots
+        self.calls = CallServer(self.send, self._wait_until_writable, slots)
+
+    @property
+    def failure_reason(self) -> Reason:
+        """The reason with which requests fail once the process has ended."""
+        is_authors_fault = self.has_violated and self.quota is not None
+        return Reason.SANDBOX_VIOLATION if is_authors_fault else Reason.PERFORMER_CRASHED
 
     def send(self, message: Message) -> None:
         """Queue a message for the worker. Messages from one event loop iteration are written together."""
@@ -61,8 +90,9 @@ class PythonProcess:
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._write)
         self._unsent.append(data)
+        self._unsent_bytes += len(data)
 
-    def request(self, request: Message) -> asyncio.Future[Message]:
+    def request(self, request: Message) -> asyncio.Future[Response]:
         """Send a request and return a future for its response."""
         future = self.pending[request["id"]] = asyncio.get_running_loop().create_future()
         self.send(request)
@@ -71,30 +101,47 @@ class PythonProcess:
     def _write(self) -> None:
         data = b"".join(self._unsent)
         self._unsent.clear()
-        if not self.requests.is_closing():
-            self.requests.write(data)
+        self._unsent_bytes = 0
+        if self.requests.is_closing():
+            return
+        self.requests.write(data)
+        if self.quota is not None and self._unread_bytes > MAX_UNREAD_BYTES:
+            self.kill_for_violation(
+                f"The process left more than {MAX_UNREAD_BYTES} bytes of requests unread."
+            )
+
+    @property
+    def _unread_bytes(self) -> int:
+        if self.requests.is_closing():
+            return 0
+        return self._unsent_bytes + self.requests.transport.get_write_buffer_size()
+
+    async def _wait_until_writable(self) -> None:
+        while self._unread_bytes > WRITABLE_BYTES:
+            await asyncio.sleep(WRITABLE_POLL_S)
 
     async def receive(self) -> Message | None:
-        """Return the worker's next message, or None once the pipe has closed."""
-        while (message := next(self._unpacker, None)) is None:
+        """Return the worker's next message, or None once the pipe has closed. Raises ProtocolError."""
+        while (message := self._decoder.next_message()) is None:
             try:
                 data = await self.responses.read(READ_BYTES)
             except ConnectionError:
                 return None
             if not data:
                 return None
-            self._unpacker.feed(data)
-        return cast("Message", message)
+            self._decoder.feed(data)
+        return message
 
     async def dispatch_responses(self) -> None:
-        """Dispatch the worker's responses and chain reads until it exits, then fail all pending requests."""
-        while (message := await self.receive()) is not None:
-            if "read" in message:
-                self._begin_read(message)
-                continue
-            future = self.pending.pop(message["id"], None)
-            if future is not None and not future.done():
-                future.set_result(message)
+        """Dispatch the worker's responses and calls until it exits, then fail all pending requests."""
+        try:
+            while not self.has_violated and (message := await self.receive()) is not None:
+                tokens = self._dispatch(parse_message(message))
+                if tokens and self.quota is not None:
+                    self.quota.messages.spend(tokens)
+                    await asyncio.sleep(self.quota.messages.debt_s)
+        except ProtocolError as error:
+            self.kill_for_violation(f"The process sent {error}.")
         self.alive = False
         with suppress(TimeoutError):
             async with asyncio.timeout(STACK_DUMP_WAIT_S):
@@ -102,37 +149,38 @@ class PythonProcess:
         exit_reason = self.kill_reason or describe_exit(self.process.returncode)
         for future in self.pending.values():
             if not future.done():
-                future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, exit_reason))
+                future.set_exception(HandlerError(self.failure_reason, exit_reason))
         self.pending.clear()
         await self.close()
 
-    @contextmanager
-    def serving_reads(self, request: int, chain: ChainReader | None) -> Iterator[None]:
-        """Serve the request's chain reads for the duration of the context. Unfinished reads are cancelled on exit."""
-        if chain is not None:
-            self._sources[request] = chain.source
-        try:
-            yield
-        finally:
-            self._sources.pop(request, None)
-            for task in self._reads.pop(request, ()):
-                task.cancel()
+    def _dispatch(self, message: Call | Response) -> int:
+        """Handle one message, and return its cost in tokens. A small response that the agent awaits is free."""
+        size = self._decoder.last_bytes + BYTES_PER_ITEM * self._decoder.last_items
+        if isinstance(message, Call):
+            self.calls.begin(message, size)
+        elif (future := self.pending.pop(message.request, None)) is not None and not future.done():
+            future.set_result(message)
+            return size // BYTES_PER_TOKEN
+        return 1 + size // BYTES_PER_TOKEN
 
-    def _begin_read(self, read_request: Message) -> None:
-        if (source := self._sources.get(read_request["id"])) is not None:
-            task = asyncio.create_task(self._read(source, read_request))
-            tasks = self._reads.setdefault(read_request["id"], set())
-            tasks.add(task)
-            task.add_done_callback(tasks.discard)
+    def start_supervision(self, tasks: asyncio.TaskGroup) -> None:
+        """Enforce the quota, if there is one, until the process is closed."""
 
-    async def _read(self, source: ChainSource, read_request: Message) -> None:
-        try:
-            found = await serve_chain_read(source, read_request["asked"])
-        except Exception as error:
-            # Always respond, or the handler would wait for this read until it times out.
-            log.exception("a handler's read of the chain failed")
-            found = {"reason": Reason.HANDLER_FAILED.code, "detail": f"{type(error).__name__} in the agent."}
-        self.send({"kind": "read", "read": read_request["read"], "answer": found})
+        async def supervise(quota: Quota) -> None:
+            if excess := await quota.supervise(self.process):
+                self.kill_for_violation(excess)
+            elif self.process.returncode is None:
+                self.kill()  # a process that cannot be sampled must not run on
+
+        if self.quota is not None:
+            self._supervisor = tasks.create_task(supervise(self.quota))
+
+    def kill_for_violation(self, detail: str) -> None:
+        """Kill the worker for exceeding a limit or breaking the protocol."""
+        if not self.has_violated:
+            log.warning("a handler process is killed", detail=detail)
+            self.has_violated, self.kill_reason, self.alive = True, detail, False
+            self.kill()
 
     async def dump_stack(self) -> None:
         """Signal the worker to print its current stack trace to its output."""
@@ -150,33 +198,52 @@ class PythonProcess:
     async def close(self) -> None:
         """Kill the worker if it is still running, and close its pipes."""
         self.kill()
+        if self._supervisor is not None:
+            self._supervisor.cancel()
         await self.process.wait()
-        self.requests.close()
+        if not self.requests.is_closing():
+            self.requests.transport.abort()
         self.responses_transport.close()
         await finish_log(self.output)
 
 
 async def start_process(
-    specs: Sequence[str], environment: Mapping[str, str], tasks: asyncio.TaskGroup
+    specs: Sequence[str],
+    environment: Mapping[str, str],
+    tasks: asyncio.TaskGroup,
+    confinement: Confinement | None = None,
+    release: bytes | None = None,
 ) -> PythonProcess:
-    """Start a worker process. Its first message describes the loaded workflows. Raises OSError."""
+    """Start a worker process. It sends the launcher's report if it is confined, and then describes its workflows.
+
+    Raises OSError, or ConfigError(SANDBOX_EXPOSES_SECRET).
+    """
+    options: Message = {"release": None if release is None else release.hex()}
+    if confinement is not None:
+        options["import_paths"] = [str(path.absolute()) for path in confinement.import_paths]
+        # Leave threads for the author's other processes, and for libraries that start their own.
+        options["threads"] = confinement.quota.limits.threads // 4
     worker_read_fd, agent_write_fd = os.pipe()
     agent_read_fd, worker_write_fd = os.pipe()
     output_read_fd, output_write_fd = os.pipe()
     try:
+        pipes = (worker_read_fd, worker_write_fd)
+        script = [str(WORKER), *map(str, pipes), json.dumps(options), *specs]
+        if confinement is None:
+            command, variables = [sys.executable, *script], child_environment(environment)
+        else:
+            command = confinement.command(script, worker_write_fd, pipes)
+            variables = confined_environment(environment)
         process = await asyncio.create_subprocess_exec(
-            sys.executable,
-            str(WORKER),
-            str(worker_read_fd),
-            str(worker_write_fd),
-            *specs,
+            *command,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output_write_fd,
             stderr=asyncio.subprocess.STDOUT,
-            pass_fds=(worker_read_fd, worker_write_fd),
+            pass_fds=pipes,
             # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
-            env=child_environment(environment),
+            env=variables,
+            cwd=None if confinement is None else confinement.directory,
         )
     except BaseException:
         os.close(agent_read_fd)
@@ -187,10 +254,17 @@ async def start_process(
         os.close(worker_read_fd)
         os.close(worker_write_fd)
         os.close(output_write_fd)
-    output = tasks.create_task(log_lines("handler", output_read_fd))
-    return PythonProcess(
-        process, await _writer(agent_write_fd), *await open_pipe_reader(agent_read_fd), output
+    quota = None if confinement is None else confinement.quota
+    if quota is None:
+        output = tasks.create_task(log_lines("handler", output_read_fd))
+    else:
+        source = {} if release is None else {"release": f"0x{release.hex()}"}
+        output = tasks.create_task(log_untrusted_lines(output_read_fd, quota.log_lines, **source))
+    worker = PythonProcess(
+        process, await _writer(agent_write_fd), *await open_pipe_reader(agent_read_fd), output, quota
     )
+    worker.start_supervision(tasks)
+    return worker
 
 
 async def _writer(descriptor: int) -> asyncio.StreamWriter:

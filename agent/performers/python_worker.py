@@ -8,6 +8,7 @@ agent's log. The process exits when its request pipe closes.
 import asyncio
 import faulthandler
 import io
+import json
 import os
 import select
 import signal
@@ -15,7 +16,7 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -49,6 +50,7 @@ from hourglass.workflow.compiling import validate_dynamic_condition
 from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.release import with_release
 from hourglass.workflow.series import TickValue, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
@@ -67,10 +69,15 @@ MAX_ERROR_LENGTH = 20_000
 """Maximum length of an exception message sent to the agent. Only the agent can redact secrets, so this exceeds the
 agent's own limit by more than `redaction.LOOKAHEAD`: a secret that is cut here lies in the part that the agent drops.
 """
+MAX_MESSAGE_BYTES, MAX_LIST_ITEMS = 4 * 2**20, 1_024
+"""The agent's limits, from `python_messages`. It kills a worker that exceeds them."""
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
 CONDITION_CACHE = ConditionCache()
 Message = dict[str, Any]
+CallAgent = Callable[[str, Any], Awaitable[Message]]
+"""Calls one of the agent's services by name, with msgpack arguments. A failed call's answer has `reason` and `detail`.
+"""
 
 
 class HandlerThreadPool(ThreadPoolExecutor):
@@ -80,8 +87,8 @@ class HandlerThreadPool(ThreadPoolExecutor):
     exhaust the pool.
     """
 
-    def __init__(self) -> None:
-        super().__init__(THREADS)
+    def __init__(self, threads: int = THREADS) -> None:
+        super().__init__(threads)
         self._owners: dict[Future[Any], asyncio.Task[Any] | None] = {}
 
     def submit(self, call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -105,11 +112,14 @@ class HandlerThreadPool(ThreadPoolExecutor):
         return len(lost) >= self._max_workers
 
 
-def describe(workflow: Workflow) -> Message:
+def describe(workflow: Workflow, release: bytes | None = None) -> Message:
     """Describe a loaded workflow for the agent. A workflow that has only a task handler has no definition hash."""
+    definition = None if workflow.has_only_tasks else workflow.compile()
+    if definition is not None and release is not None:
+        definition = with_release(definition, release)
     return {
         "takes_tasks": workflow.task_handler is not None,
-        "definition": None if workflow.has_only_tasks else definition_hash(workflow.compile()),
+        "definition": None if definition is None else definition_hash(definition),
         "look_every": [
             (phase.index, phase.look_every_s) for phase in workflow.phases if phase.look_every_s is not None
         ],
@@ -271,8 +281,9 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     return encoded
 
 
-async def handle_request(workflows: list[Workflow], request: Message, chain: ChainSource) -> Message:
+async def handle_request(workflows: list[Workflow], request: Message, call_agent: CallAgent) -> Message:
     """Handle one request and return its response. Failures become error responses."""
+    chain = RemoteChainSource(partial(call_agent, "chain"))
     try:
         workflow = workflows[request["workflow"]]
         match request["kind"]:
@@ -291,7 +302,11 @@ async def handle_request(workflows: list[Workflow], request: Message, chain: Cha
                 value = await perform(workflow, request, chain)
         _check_size(value)
     except HourglassError as error:
-        return {"id": request["id"], "reason": error.reason.code, "detail": error.detail}
+        return {
+            "id": request["id"],
+            "reason": error.reason.code,
+            "detail": error.detail[: 2 * MAX_ERROR_LENGTH],
+        }
     except Exception as error:
         # An unexpected value from one handler must not crash the process that other handlers share.
         _print_traceback()
@@ -305,6 +320,10 @@ def _check_size(value: bytes | list[bytes] | None) -> None:
 
     Sending a huge value would block other handlers, and the agent would have to buffer all of it.
     """
+    if isinstance(value, list) and len(value) > MAX_LIST_ITEMS:
+        raise HandlerError(
+            Reason.RESULT_TOO_LARGE, f"The list has {len(value)} items; the limit is {MAX_LIST_ITEMS}."
+        )
     size = sum(map(len, value)) if isinstance(value, list) else len(value or b"")
     if size > MAX_TASK_BYTES:
         raise HandlerError(
@@ -312,10 +331,10 @@ def _check_size(value: bytes | list[bytes] | None) -> None:
         )
 
 
-async def serve(requests: int, responses: int, specs: list[str]) -> None:
+async def serve(requests: int, responses: int, options: Message, specs: list[str]) -> None:
     """Load the workflows, report them to the agent, and handle requests concurrently until the pipe closes."""
-    loop, threads = asyncio.get_running_loop(), HandlerThreadPool()
-    reads: dict[int, asyncio.Future[Message]] = {}
+    loop, threads = asyncio.get_running_loop(), HandlerThreadPool(options.get("threads", THREADS))
+    calls: dict[int, asyncio.Future[Message]] = {}
     numbers = count()
     loop.set_default_executor(threads)
     reader = asyncio.StreamReader()
@@ -324,23 +343,27 @@ async def serve(requests: int, responses: int, specs: list[str]) -> None:
     def send(message: Message) -> None:
         # An error message can contain a file name or other text that is not valid Unicode.
         data: bytes = msgpack.packb(message, use_bin_type=True, unicode_errors="backslashreplace")
+        if len(data) > MAX_MESSAGE_BYTES:
+            raise ValueError(
+                f"a message to the agent has {len(data)} bytes; the limit is {MAX_MESSAGE_BYTES}"
+            )
         while data:
             data = data[os.write(responses, data) :]
 
     async def work(request: Message) -> None:
-        response = await handle_request(workflows, request, RemoteChainSource(partial(ask, request["id"])))
+        response = await handle_request(workflows, request, partial(call_agent, request["id"]))
         _exit_if_threads_exhausted(threads)
         send(response)
 
-    async def ask(request_id: int, read_request: list[Any]) -> Message:
-        """Forward a handler's chain read to the agent and wait for the result."""
+    async def call_agent(request_id: int, service: str, arguments: Any) -> Message:
+        """Forward a handler's call to one of the agent's services, and wait for the answer."""
         number = next(numbers)
-        reads[number] = loop.create_future()
+        calls[number] = loop.create_future()
         try:
-            send({"id": request_id, "read": number, "asked": read_request})
-            return await reads[number]
+            send({"id": request_id, "call": number, "service": service, "arguments": arguments})
+            return await calls[number]
         finally:
-            del reads[number]
+            del calls[number]
 
     async def confirm(request_id: int) -> None:
         """Confirm a cancellation. Runs one loop iteration later, when it is known whether the handler left a thread
@@ -349,22 +372,25 @@ async def serve(requests: int, responses: int, specs: list[str]) -> None:
         _exit_if_threads_exhausted(threads)
         send({"id": request_id, "value": None})
 
-    sources = track_source_hashes(specs)
+    release = None if options["release"] is None else bytes.fromhex(options["release"])
+    sys.path[:0] = import_paths = options.get("import_paths", [])
+    sources = track_source_hashes(specs, import_paths)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
-        send({"loaded": [describe(workflow) for workflow in workflows], "sources": sources})
+        send({"loaded": [describe(workflow, release) for workflow in workflows], "sources": sources})
     except Exception as error:
         reason = error.reason if isinstance(error, HourglassError) else Reason.CODE_DOES_NOT_LOAD
         if not isinstance(error, HourglassError):
             traceback.print_exc()
-        send({"failed": describe_load_error(error, sources), "reason": reason.code, "sources": sources})
+        failed = describe_load_error(error, sources)[:MAX_ERROR_LENGTH]
+        send({"failed": failed, "reason": reason.code, "sources": sources})
         return
     async with asyncio.TaskGroup() as group:
         tasks: dict[int, asyncio.Task[None]] = {}
         async for request in _requests(reader):
-            if request["kind"] == "read":
-                if (read := reads.get(request["read"])) is not None and not read.done():
-                    read.set_result(request["answer"])
+            if request["kind"] == "answer":
+                if (call := calls.get(request["call"])) is not None and not call.done():
+                    call.set_result(request["answer"])
                 continue
             if request["kind"] == "cancel":
                 task = tasks.pop(request["cancelled"], None)
@@ -444,5 +470,5 @@ if __name__ == "__main__":
     os.register_at_fork(after_in_child=partial(os.dup2, 0, int(sys.argv[2])))
     os.set_inheritable(int(sys.argv[2]), False)
     threading.Thread(target=_exit_with_agent, args=(int(sys.argv[1]),), daemon=True).start()
-    _run(serve(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3:]))
+    _run(serve(int(sys.argv[1]), int(sys.argv[2]), json.loads(sys.argv[3]), sys.argv[4:]))
     os.killpg(0, signal.SIGKILL)

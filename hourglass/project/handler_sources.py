@@ -7,7 +7,7 @@ lets a project have its own modules with those names.
 import os
 import sysconfig
 import traceback
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from hashlib import sha256
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
@@ -19,14 +19,19 @@ MTIME_BYTES = 4
 """The size of the source modification time field in a `.pyc` header."""
 
 
-def track_source_hashes(specs: list[str]) -> dict[str, str]:
+def track_source_hashes(specs: list[str], libraries: Iterable[str] = ()) -> dict[str, str]:
     """Start recording imports, and return a live mapping from each project source file to its SHA-256.
 
-    The agent later compares the hashes with the files on disk. Installed packages are skipped unless they contain a
-    workflow.
+    The agent later compares the hashes with the files on disk. Installed packages and the folders in `libraries` are
+    skipped unless they contain a workflow.
     """
     hashes: dict[str, str] = {}
     installed = tuple(sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib"))
+    installed += tuple(
+        os.path.join(folder, "")
+        for folder in libraries
+        if not any(Path(spec).absolute().is_relative_to(folder) for spec in specs)
+    )
     workflow_packages = {spec.partition(":")[0].partition(".")[0] for spec in specs}
     original_path_stats = SourceFileLoader.path_stats
 

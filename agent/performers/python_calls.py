@@ -1,0 +1,109 @@
+"""Serves the calls that handlers make to the agent, such as chain reads, with bounded concurrency and memory."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import structlog
+
+from agent.performers.python_messages import Call, Message
+from hourglass.reasons import Reason, reason_by_code
+
+Service = Callable[[Any], Awaitable[Message]]
+"""Answers one call. Its argument is untrusted msgpack data. An answer with a `reason` code reports a failure, and
+permits the handler to fail with the same reason.
+"""
+MAX_CONCURRENT_CALLS = 64
+"""Calls in progress per service, for one unconfined process or for all of an author's confined ones. Others queue."""
+MAX_OPEN_CALLS, MAX_OPEN_BYTES = 4_096, 32 * 2**20
+"""Limits on one process's queued and running calls. Further calls fail immediately."""
+BYTES_PER_ITEM = 100
+"""The approximate memory that a decoded list item or map entry occupies."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class RequestCalls:
+    """The services that one request's handler may call, and its calls so far."""
+
+    services: Mapping[str, Service]
+    tasks: set[asyncio.Task[None]] = field(default_factory=set)
+    reasons: frozenset[Reason] = frozenset()
+    """The failure reasons that the services have returned."""
+
+
+@dataclass(slots=True)
+class CallServer:
+    """Serves one process's calls. A call lives no longer than the request whose handler made it."""
+
+    send: Callable[[Message], None]
+    wait_until_writable: Callable[[], Awaitable[None]]
+    slots: dict[str, asyncio.Semaphore]
+    _requests: dict[int, RequestCalls] = field(default_factory=dict)
+    _open_calls: int = 0
+    _open_bytes: int = 0
+
+    @contextmanager
+    def serving(self, request: int, services: Mapping[str, Service]) -> Iterator[RequestCalls]:
+        """Serve the request's calls for the duration of the context. Unfinished calls are cancelled on exit."""
+        calls = self._requests[request] = RequestCalls(services)
+        try:
+            yield calls
+        finally:
+            del self._requests[request]
+            for task in calls.tasks:
+                task.cancel()
+
+    def begin(self, call: Call, size: int) -> None:
+        """Start serving a call that occupies `size` bytes, or reject it."""
+        calls = self._requests.get(call.request)
+        if calls is None:
+            self._answer(call, _failure(Reason.HANDLER_FAILED, "The handler's invocation has ended."))
+        elif call.service not in calls.services:
+            self._answer(
+                call, _failure(Reason.HANDLER_FAILED, "The agent offers no such service to this code.")
+            )
+        elif self._open_calls >= MAX_OPEN_CALLS or self._open_bytes + size > MAX_OPEN_BYTES:
+            calls.reasons |= {Reason.TOO_MANY_READS}
+            detail = (
+                f"The handlers exceeded the limit of {MAX_OPEN_CALLS} open calls or {MAX_OPEN_BYTES} bytes."
+            )
+            self._answer(call, _failure(Reason.TOO_MANY_READS, detail))
+        else:
+            self._open_calls += 1
+            self._open_bytes += size
+            task = asyncio.create_task(self._serve(call, calls))
+            calls.tasks.add(task)
+            task.add_done_callback(partial(self._release, calls, size))
+
+    def _release(self, calls: RequestCalls, size: int, task: asyncio.Task[None]) -> None:
+        calls.tasks.discard(task)
+        self._open_calls -= 1
+        self._open_bytes -= size
+
+    async def _serve(self, call: Call, calls: RequestCalls) -> None:
+        async with self.slots.setdefault(call.service, asyncio.Semaphore(MAX_CONCURRENT_CALLS)):
+            try:
+                answer = await calls.services[call.service](call.arguments)
+            except Exception as error:
+                # Always respond, or the handler would wait until it times out. Log once per request, because hostile
+                # arguments can cause this at will.
+                if Reason.HANDLER_FAILED not in calls.reasons:
+                    log.warning("a handler's call failed", service=call.service, error=type(error).__name__)
+                answer = _failure(Reason.HANDLER_FAILED, f"{type(error).__name__} in the agent.")
+            if (reason := reason_by_code(answer.get("reason", ""))) is not None:
+                calls.reasons |= {reason}
+            # Keep the slot meanwhile, so that answers cannot pile up for a process that does not read them.
+            await self.wait_until_writable()
+            self._answer(call, answer)
+
+    def _answer(self, call: Call, answer: Message) -> None:
+        self.send({"kind": "answer", "call": call.number, "answer": answer})
+
+
+def _failure(reason: Reason, detail: str) -> Message:
+    return {"reason": reason.code, "detail": detail}

@@ -1,0 +1,172 @@
+"""Decodes and validates the messages of a Python worker process, which may run hostile code."""
+
+from collections.abc import Sized
+from dataclasses import dataclass
+from typing import Annotated, Any, TypeVar
+
+import msgpack
+from pydantic import ConfigDict, Field, ValidationError
+
+from hourglass.reasons import Reason, reason_by_code
+from hourglass.settings.types import StrictModel
+from hourglass.workflow.authored_phase import MAX_CHECK_INTERVAL_S
+from hourglass.workflow.definition import MAX_PHASES
+
+MAX_MESSAGE_BYTES = 4 * 2**20
+MAX_LIST_ITEMS = 1_024
+MAX_ITEMS = 16_384
+"""Maximum number of list items and map entries in one message. Each becomes an object in the agent's memory."""
+HANDLER_REASONS = frozenset(
+    {
+        Reason.HANDLER_FAILED,
+        Reason.HANDLER_WRONG_TYPE,
+        Reason.REDUCER_FAILED,
+        Reason.RESULT_TOO_LARGE,
+        Reason.INVALID_DEFINITION,
+        Reason.NO_CHAIN,
+    }
+)
+"""The reasons that workflow code can cause by itself. It cannot blame the operator, a peer or the chain."""
+LOAD_REASONS = frozenset(
+    {Reason.CODE_DOES_NOT_LOAD, Reason.UNKNOWN_NAME, Reason.INVALID_DEFINITION, Reason.INVALID_CONFIG}
+)
+
+Message = dict[str, Any]
+Container = TypeVar("Container", bound=Sized)
+
+
+class ProtocolError(Exception):
+    """The worker sent something that the protocol does not allow. The text never quotes the worker."""
+
+
+class MessageDecoder:
+    """Splits a byte stream into msgpack maps of bounded size."""
+
+    def __init__(self) -> None:
+        self.last_bytes = self.last_items = 0
+        """The size of the latest message."""
+        self._fed = self._start = self._items = 0
+        self._unpacker = msgpack.Unpacker(
+            read_size=4_096,
+            max_buffer_size=2 * MAX_MESSAGE_BYTES,
+            max_array_len=MAX_LIST_ITEMS,
+            max_map_len=MAX_ITEMS,
+            max_ext_len=0,
+            list_hook=self._count,
+            object_hook=self._count,
+            ext_hook=self._reject_extension,
+        )
+
+    def feed(self, data: bytes) -> None:
+        """Add at most MAX_MESSAGE_BYTES of input, after `next_message` has returned None."""
+        self._fed += len(data)
+        self._unpacker.feed(data)
+
+    def next_message(self) -> Message | None:
+        """Return the next message, or None if it is incomplete. Raises ProtocolError."""
+        if self._fed == self._start:
+            return None
+        try:
+            message = self._unpacker.unpack()
+        except msgpack.OutOfData:
+            if self._fed - self._start > MAX_MESSAGE_BYTES:
+                raise ProtocolError(f"a message of more than {MAX_MESSAGE_BYTES} bytes") from None
+            return None
+        except (ValueError, TypeError, msgpack.UnpackException) as error:
+            raise ProtocolError("invalid or oversized msgpack") from error
+        end = self._unpacker.tell()
+        self.last_bytes, self.last_items = end - self._start, self._items
+        self._start, self._items = end, 0
+        if type(message) is not dict or self.last_bytes > MAX_MESSAGE_BYTES:
+            raise ProtocolError(f"a message that is not a map of at most {MAX_MESSAGE_BYTES} bytes")
+        return message
+
+    def _count(self, container: Container) -> Container:
+        self._items += 1 + len(container)
+        if self._items > MAX_ITEMS:
+            raise ProtocolError(f"a message with more than {MAX_ITEMS} items")
+        return container
+
+    def _reject_extension(self, code: int, data: bytes) -> None:
+        raise ProtocolError("a msgpack extension type")
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A handler's call to one of the agent's services. The service validates `arguments`."""
+
+    request: int
+    number: int
+    service: str
+    arguments: Any
+
+
+@dataclass(slots=True)
+class Response:
+    """The worker's response to a request: a value, or the reason code and description of a failure."""
+
+    request: int
+    value: bytes | list[bytes] | None = None
+    reason: str | None = None
+    detail: str = ""
+
+
+def parse_message(message: Message) -> Call | Response:
+    """Validate a message that follows the handshake. Raises ProtocolError."""
+    match message:
+        case {"id": int(request), "value": bytes() | None as value} if len(message) == 2:
+            return Response(request, value)
+        case {"id": int(request), "value": list(items)} if len(message) == 2:
+            if all(type(item) is bytes for item in items):
+                return Response(request, items)
+        case {"id": int(request), "reason": str(reason), "detail": str(detail)} if len(message) == 3:
+            return Response(request, None, reason, detail)
+        case {"id": int(request), "call": int(number), "service": str(service), "arguments": arguments}:
+            if len(message) == 4:
+                return Call(request, number, service, arguments)
+    raise ProtocolError("a message that is neither a response nor a call")
+
+
+class LoadedWorkflow(StrictModel):
+    """The worker's description of one workflow."""
+
+    takes_tasks: Annotated[bool, Field(strict=True)]
+    definition: Annotated[bytes, Field(strict=True, min_length=32, max_length=32)] | None
+    look_every: Annotated[
+        list[
+            tuple[
+                Annotated[int, Field(strict=True, ge=0, lt=MAX_PHASES)],
+                Annotated[int, Field(strict=True, ge=1, le=MAX_CHECK_INTERVAL_S)],
+            ]
+        ],
+        Field(max_length=MAX_PHASES),
+    ]
+
+
+class Hello(StrictModel):
+    """The worker's first message: the loaded workflows, or why they failed to load."""
+
+    model_config = ConfigDict(hide_input_in_errors=True)
+
+    loaded: list[LoadedWorkflow] | None = None
+    failed: str = ""
+    reason: str = ""
+    sources: dict[str, str] = Field(default={})
+    """The hash of each imported source file. The agent ignores it if the process is confined."""
+
+
+def parse_hello(message: Message, workflows: int) -> Hello:
+    """Validate the first message of a worker that was given this many workflows. Raises ProtocolError."""
+    try:
+        hello = Hello.model_validate(message)
+    except ValidationError:
+        raise ProtocolError("an invalid list of workflows") from None
+    if hello.loaded is not None and len(hello.loaded) != workflows:
+        raise ProtocolError(f"a list of {len(hello.loaded)} workflows instead of {workflows}")
+    return hello
+
+
+def permitted_reason(code: str, permitted: frozenset[Reason], default: Reason) -> Reason:
+    """Return the reason with this code if the worker may report it, and the default otherwise."""
+    reason = reason_by_code(code)
+    return reason if reason is not None and reason in permitted else default

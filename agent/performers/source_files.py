@@ -1,0 +1,40 @@
+"""Locates the source files of local workflows without running them."""
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from hashlib import sha256
+from itertools import islice
+from pathlib import Path
+
+MAX_WATCHED_FILES = 1_000
+SKIPPED_FOLDERS = frozenset({"node_modules", "site-packages", "__pycache__"})
+
+
+def source_folders(specs: Iterable[str]) -> tuple[Path, ...]:
+    """Return the folders from which workflow files import: each file's own, or the one that holds its package."""
+    folders = []
+    for spec in specs:
+        location = spec.rpartition(":")[0] or spec
+        if location.endswith(".py"):
+            folder = Path(location).resolve().parent
+            while folder.name.isidentifier() and (folder / "__init__.py").is_file():
+                folder = folder.parent
+            folders.append(folder)
+    return tuple(dict.fromkeys(folders))
+
+
+def hash_sources(specs: Iterable[str]) -> dict[str, str]:
+    """Return the SHA-256 of each Python file in the workflows' folders."""
+    hashes = {}
+    for path in islice(_python_files(source_folders(specs)), MAX_WATCHED_FILES):
+        with suppress(OSError):
+            hashes[str(path)] = sha256(path.read_bytes()).hexdigest()
+    return hashes
+
+
+def _python_files(folders: Iterable[Path]) -> Iterator[Path]:
+    for folder in folders:
+        for parent, children, names in os.walk(folder):
+            children[:] = [name for name in children if name[0] != "." and name not in SKIPPED_FOLDERS]
+            yield from (Path(parent, name) for name in names if name.endswith(".py"))

@@ -1,0 +1,145 @@
+"""Describes what a confined process may read, and builds the command that starts one."""
+
+import json
+import mimetypes
+import os
+import sys
+import sysconfig
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgpack
+from pydantic import BaseModel
+
+import hourglass
+from agent.sandbox.quota import Quota
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+
+LAUNCHER = Path(__file__).with_name("launcher.py")
+PACKAGE = Path(hourglass.__file__).parent
+"""Only this folder is readable in an editable installation, not the checkout around it."""
+MAX_ABI = 6
+"""The latest Landlock ABI whose features the sandbox uses."""
+SYSTEM_PATHS = (
+    *("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib", "/etc/ld.so.cache"),
+    *("/usr/share/zoneinfo", "/dev/urandom", "/proc/cpuinfo", "/sys/devices/system/cpu"),
+    *mimetypes.knownfiles,
+)
+"""Shared libraries for native wheels, and public data that the standard library and numerical libraries read."""
+ENVIRONMENT = {
+    "LANG": "C.UTF-8",
+    "TZ": "UTC",
+    "HOME": "/nonexistent",
+    # Each malloc arena and each BLAS thread reserves tens of MiB of the limited address space.
+    "MALLOC_ARENA_MAX": "1",
+    "OPENBLAS_NUM_THREADS": "1",
+    "OMP_NUM_THREADS": "1",
+}
+"""A confined process gets these variables and the configured ones. It inherits none."""
+PUBLIC_SETTINGS = frozenset({"ca_file", "readable"})
+"""The settings whose paths hold nothing secret."""
+
+
+@dataclass(frozen=True, slots=True)
+class Confinement:
+    """The sandbox of a handler process. Python, its installed packages and system libraries are always readable.
+
+    Attributes:
+        readable: The files and folders that the process may read.
+        import_paths: Readable folders that precede the agent's own packages on the import path.
+        quota: The resource limits. Pass the same `Quota` for all releases of one creator, so that they share it.
+        protected: Paths that the process must not be able to read: `protected_paths(config, settings_file)`. The
+            process does not start if a readable path covers one. A readable path may lie inside a protected folder.
+        directory: The working directory, from which relative workflow specs are resolved. Defaults to the agent's.
+    """
+
+    readable: tuple[Path, ...] = ()
+    import_paths: tuple[Path, ...] = ()
+    quota: Quota = field(default_factory=Quota)
+    protected: tuple[Path, ...] = ()
+    directory: Path | None = None
+
+    def command(self, script: Sequence[str], report: int, descriptors: Sequence[int]) -> list[str]:
+        """Return the command that runs a Python script, given with its arguments, in this sandbox.
+
+        The launcher writes its report to the descriptor `report`, and keeps only `descriptors` open.
+
+        Raises:
+            ConfigError: SANDBOX_EXPOSES_SECRET, if a readable path covers a protected one.
+        """
+        own = (*script[:1], *self.readable, *self.import_paths)
+        readable = [*runtime_paths(), *(Path(path).absolute() for path in own)]
+        require_not_exposed(self.protected, readable)
+        policy = {
+            "readable": list(map(str, readable)),
+            "libraries": list(map(str, _library_folders())),
+            "package": str(PACKAGE),
+            "memory_mib": self.quota.limits.memory_mib,
+            "threads": self.quota.limits.threads,
+            "max_abi": MAX_ABI,
+            "parent": os.getpid(),
+            "report": report,
+            "descriptors": list(descriptors),
+        }
+        # Without `site`, no .pth file can run code or start a thread before the launcher has confined the process.
+        return [sys.executable, "-I", "-S", "-B", str(LAUNCHER), json.dumps(policy), *script]
+
+
+def confined_environment(configured: Mapping[str, str]) -> dict[str, str]:
+    """Return the full environment of a confined process."""
+    # Some Python builds find their own shared library only through this variable.
+    loader = {name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ}
+    return ENVIRONMENT | loader | dict(configured)
+
+
+def runtime_paths() -> list[Path]:
+    """Return the paths that every confined process may read."""
+    python = (Path(sysconfig.get_path("stdlib")), Path(sys.base_prefix, "lib"))
+    return [*map(Path, SYSTEM_PATHS), *python, *_library_folders(), PACKAGE]
+
+
+def _library_folders() -> list[Path]:
+    """Return the folders of the agent's installed packages, without PYTHONPATH entries and editable checkouts."""
+    installed = [Path(entry) for entry in sys.path if Path(entry).name in ("site-packages", "dist-packages")]
+    return list(dict.fromkeys(path.absolute() for path in (*installed, Path(msgpack.__file__).parents[1])))
+
+
+def protected_paths(settings: BaseModel, settings_file: Path | None = None) -> tuple[Path, ...]:
+    """Return the settings file and the paths that the settings name: keys, passwords, the journal, releases."""
+    return (*_paths_in(settings), *([] if settings_file is None else [settings_file]))
+
+
+def _paths_in(value: object) -> Iterator[Path]:
+    if isinstance(value, Path):
+        yield value
+    elif isinstance(value, BaseModel):
+        yield from _paths_in([setting for name, setting in value if name not in PUBLIC_SETTINGS])
+    elif isinstance(value, dict | list | tuple):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _paths_in(item)
+
+
+def require_not_exposed(protected: Iterable[Path], readable: Iterable[Path]) -> None:
+    """Raise ConfigError(SANDBOX_EXPOSES_SECRET) if a protected path is, or lies below, a readable path.
+
+    Paths are compared by inode, as Landlock compares them, so symbolic links and bind mounts hide no overlap.
+    """
+    roots = {identity: path for path in readable if (identity := _identity(path)) is not None}
+    for secret in protected:
+        real = Path(os.path.realpath(secret))
+        for ancestor in (real, *real.parents):
+            if (identity := _identity(ancestor)) in roots:
+                raise ConfigError(
+                    Reason.SANDBOX_EXPOSES_SECRET,
+                    f"Confined code may read {roots[identity]}, which contains {secret}.",
+                )
+
+
+def _identity(path: Path) -> tuple[int, int] | None:
+    try:
+        status = path.stat()
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino

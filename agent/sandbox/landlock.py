@@ -1,0 +1,63 @@
+"""Restricts this process's file access with Landlock. See https://docs.kernel.org/userspace-api/landlock.html."""
+
+import ctypes
+import os
+import stat
+import struct
+from collections.abc import Iterable
+
+# These system calls have the same numbers on x86-64 and arm64. The C library has no wrappers for them.
+CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
+QUERY_VERSION = RULE_PATH_BENEATH = 1
+WRITE_FILE, READ_FILE, READ_DIR = 1 << 1, 1 << 2, 1 << 3
+FILE_RIGHTS_BY_ABI = {1: 13, 2: 14, 3: 15, 4: 15, 5: 16}
+"""The number of file access rights that each ABI version defines."""
+TRUNCATE_ABI, NETWORK_ABI, SCOPE_ABI = 3, 4, 6
+TCP_BIND_AND_CONNECT = ABSTRACT_SOCKETS_AND_SIGNALS = 0b11
+
+
+def abi_version() -> int:
+    """Return the kernel's Landlock ABI version. Raises OSError if Landlock is missing, disabled or filtered out."""
+    return _syscall(CREATE_RULESET, None, 0, QUERY_VERSION)
+
+
+def restrict_files(readable: Iterable[str], abi: int) -> None:
+    """Deny all file access except reading below these paths and writing to /dev/null. Raises OSError.
+
+    The restriction covers the calling thread and the threads that it starts later. Missing paths are skipped.
+    """
+    attributes = struct.pack(
+        "=QQQ",
+        (1 << FILE_RIGHTS_BY_ABI[min(abi, max(FILE_RIGHTS_BY_ABI))]) - 1,
+        TCP_BIND_AND_CONNECT if abi >= NETWORK_ABI else 0,
+        ABSTRACT_SOCKETS_AND_SIGNALS if abi >= SCOPE_ABI else 0,
+    )
+    ruleset = _syscall(CREATE_RULESET, attributes, len(attributes), 0)
+    try:
+        for path in readable:
+            _allow(ruleset, path, READ_FILE)
+        _allow(ruleset, os.devnull, READ_FILE | WRITE_FILE)
+        _syscall(RESTRICT_SELF, ruleset, 0)
+    finally:
+        os.close(ruleset)
+
+
+def _allow(ruleset: int, path: str, rights: int) -> None:
+    try:
+        descriptor = os.open(path, os.O_PATH)
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return
+    try:
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            rights |= READ_DIR
+        _syscall(ADD_RULE, ruleset, RULE_PATH_BENEATH, struct.pack("=Qi", rights, descriptor), 0)
+    finally:
+        os.close(descriptor)
+
+
+def _syscall(*arguments: int | bytes | None) -> int:
+    widened = [ctypes.c_long(value) if isinstance(value, int) else value for value in arguments]
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(*widened)
+    if result < 0:
+        raise OSError(ctypes.get_errno(), f"Landlock is not available: {os.strerror(ctypes.get_errno())}")
+    return result

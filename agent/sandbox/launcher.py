@@ -1,0 +1,115 @@
+"""Confines this process and then runs a script in it: `launcher.py POLICY SCRIPT [ARGUMENT ...]`.
+
+`agent.sandbox.confinement` writes the policy, as JSON. Before the script runs, the launcher reports to the agent in one
+msgpack message, which no author's code can have influenced. After any failure it exits without running the script.
+"""
+
+import ctypes
+import errno
+import importlib.util
+import json
+import os
+import resource
+import runpy
+import signal
+import sys
+import threading
+from contextlib import suppress
+from types import ModuleType
+from typing import Any
+
+MIB = 2**20
+ARCHITECTURES = ("x86_64", "aarch64")
+PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS = 1, 38
+NICENESS = 5
+"""Gives each thread a third of the scheduling weight of one of the agent's threads."""
+MAX_DESCRIPTORS = 128
+THREAD_STACK_BYTES = 2 * MIB
+"""Stacks count towards the address space, and the default is 8 MiB."""
+SPARE_TASKS = 512
+"""Room in RLIMIT_NPROC for the threads that the user's other processes start later."""
+
+
+def confine(policy: dict[str, Any]) -> int:
+    """Confine this process for good, and return the Landlock ABI version in use. Raises OSError."""
+    if sys.platform != "linux" or os.uname().machine not in ARCHITECTURES or sys.maxsize < 2**32:
+        raise OSError(errno.ENOSYS, "the sandbox needs 64-bit Linux on x86-64 or arm64")
+    here = os.path.dirname(__file__)
+    landlock, seccomp = (_load(name, os.path.join(here, f"{name}.py")) for name in ("landlock", "seccomp"))
+    abi: int = min(landlock.abi_version(), policy["max_abi"])
+    library = seccomp.load_library()
+    if len(os.listdir("/proc/self/task")) != 1 or os.getsid(0) != os.getpid():
+        raise OSError(errno.EINVAL, "the process must have one thread and its own session")
+    # Hostile code would not exit by itself when the agent dies.
+    _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != policy["parent"]:
+        raise OSError(errno.ESRCH, "the agent is not the parent of the process")
+    _limit_resources(policy["memory_mib"], policy["threads"])
+    _prctl(PR_SET_NO_NEW_PRIVS, 1)
+    landlock.restrict_files(policy["readable"], abi)
+    seccomp.restrict_system_calls(library, allow_truncate_flag=abi >= landlock.TRUNCATE_ABI)
+    return abi
+
+
+def _limit_resources(memory_mib: int, threads: int) -> None:
+    # The kernel's OOM killer must choose this process before the agent. Some containers mount /proc read-only.
+    with suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
+        score.write("1000")
+    os.nice(NICENESS)
+    threading.stack_size(THREAD_STACK_BYTES)
+    with open("/proc/loadavg") as load:
+        tasks_on_host = int(load.read().split()[3].partition("/")[2])
+    for kind, limit in (
+        (resource.RLIMIT_AS, memory_mib * MIB),
+        (resource.RLIMIT_NOFILE, MAX_DESCRIPTORS),
+        (resource.RLIMIT_FSIZE, 0),
+        # Unlike 0, a limit of 1 also stops core dumps that are piped to a program such as systemd-coredump.
+        (resource.RLIMIT_CORE, 1),
+        # This counts all of the user's threads, so it only bounds a burst. The agent enforces the exact limit.
+        (resource.RLIMIT_NPROC, tasks_on_host + threads + SPARE_TASKS),
+    ):
+        hard = resource.getrlimit(kind)[1]
+        value = limit if hard == resource.RLIM_INFINITY else min(limit, hard)
+        resource.setrlimit(kind, (value, value))
+
+
+def _prctl(option: int, value: int) -> None:
+    if ctypes.CDLL(None, use_errno=True).prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))):
+        raise OSError(ctypes.get_errno(), f"prctl({option}) failed: {os.strerror(ctypes.get_errno())}")
+
+
+def _load(name: str, path: str) -> ModuleType:
+    """Import a file by its path, because its parent folder is not on the import path."""
+    spec = importlib.util.spec_from_file_location(name, path)
+    if spec is None or spec.loader is None:
+        raise OSError(errno.ENOENT, f"{path} cannot be imported")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def main() -> None:
+    """Confine the process, report the outcome, and run the script."""
+    policy = json.loads(sys.argv[1])
+    sys.path += policy["libraries"]
+    import msgpack
+
+    report = policy["report"]
+    for descriptor in map(int, os.listdir("/dev/fd")):
+        if descriptor > 2 and descriptor not in policy["descriptors"]:
+            with suppress(OSError):  # the listing's own descriptor is already closed
+                os.close(descriptor)
+    try:
+        abi = confine(policy)
+    except OSError as error:
+        os.write(report, msgpack.packb({"unconfined": error.strerror or str(error)}))
+        sys.exit(1)
+    os.write(report, msgpack.packb({"confined": abi}))
+    sys.argv = sys.argv[2:]
+    if sys.argv:
+        sys.modules["hourglass"] = _load("hourglass", os.path.join(policy["package"], "__init__.py"))
+        runpy.run_path(sys.argv[0], run_name="__main__")
+
+
+if __name__ == "__main__":
+    main()

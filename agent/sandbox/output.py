@@ -1,0 +1,58 @@
+"""Logs the output of a confined process: escaped, truncated and rate-limited."""
+
+import asyncio
+
+import structlog
+
+from agent.performers.avs_process import next_line, open_pipe_reader
+from agent.sandbox.quota import TokenBucket
+from hourglass.secrets.redaction import truncate
+
+MAX_LINE_CHARACTERS = 2_000
+BYTES_PER_TOKEN = 200
+"""A long line counts as several, so that the rate limit also bounds the log's growth on disk."""
+DISCARD_BYTES, DISCARD_INTERVAL_S = 65_536, 0.05
+"""Excess output is discarded at this pace. Faster output blocks the process that writes it."""
+DROPPED = "handler output exceeds the rate limit and is dropped"
+DROPPED_TOKENS = 100
+"""The cost of that warning, which keeps it to one in five seconds."""
+
+log = structlog.get_logger(__name__)
+
+
+def escape(text: str) -> str:
+    """Replace control characters, line breaks and invisible characters with escape sequences."""
+    if text.isprintable():
+        return text
+    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
+
+
+async def log_untrusted_lines(descriptor: int, budget: TokenBucket, **fields: str) -> None:
+    """Log the lines read from a pipe, within the budget, until its write end closes."""
+    reader, transport = await open_pipe_reader(descriptor)
+    try:
+        while line := await next_line(reader, DISCARD_INTERVAL_S):
+            text = escape(truncate(line.decode(errors="replace").rstrip(), MAX_LINE_CHARACTERS))
+            log.info("handler", line=text, **fields)
+            budget.spend(1 + max(len(line), len(text)) / BYTES_PER_TOKEN)
+            await asyncio.sleep(0)
+            if budget.debt_s:
+                log.warning(DROPPED, **fields)
+                budget.spend(DROPPED_TOKENS)
+                await _discard(reader, budget)
+    finally:
+        transport.close()
+
+
+async def _discard(reader: asyncio.StreamReader, budget: TokenBucket) -> None:
+    """Discard output until the debt is paid and a line has ended."""
+    data = b"\n"
+    while budget.debt_s or not data.endswith(b"\n"):
+        try:
+            async with asyncio.timeout(budget.debt_s or None):
+                data = await reader.read(DISCARD_BYTES)
+        except TimeoutError:
+            continue
+        if not data:
+            return
+        await asyncio.sleep(DISCARD_INTERVAL_S)

@@ -1,0 +1,111 @@
+"""Enforces the limits that all processes of one author share.
+
+An unprivileged agent has no cgroups, and the kernel's resource limits apply per process or per user. The agent
+therefore samples each process, pauses the processes while they are over their CPU share, and kills one that takes them
+over the memory or thread limit.
+"""
+
+import asyncio
+import os
+import signal
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from agent.sandbox.config import SandboxLimits
+
+MIB = 2**20
+SAMPLE_INTERVAL_S = 0.1
+CPU_BURST_S = 1.0
+"""CPU time that an idle author may use at once, above the average."""
+LOG_LINES_PER_S, LOG_BURST = 20, 1_000
+MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
+"""The rate of messages that the agent did not request. At this rate they use a few percent of its event loop."""
+
+
+@dataclass(slots=True)
+class TokenBucket:
+    """A token bucket that may go into debt, because a cost is often known only afterwards."""
+
+    rate: float
+    capacity: float
+    clock: Callable[[], float] = time.monotonic
+    _full_at: float = 0.0
+
+    def spend(self, tokens: float) -> None:
+        """Take tokens, even if there are too few."""
+        self._full_at = max(self._full_at, self.clock()) + tokens / self.rate
+
+    @property
+    def debt_s(self) -> float:
+        """The time until the balance is no longer negative."""
+        return max(0.0, self._full_at - self.clock() - self.capacity / self.rate)
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """One sample of a process."""
+
+    cpu_s: float = 0.0
+    threads: int = 0
+    resident_bytes: int = 0
+
+
+def read_usage(pid: int) -> Usage:
+    """Sample a process. Raises OSError if it, or only its main thread, has exited."""
+    # The process chooses its own name, which ends at the last parenthesis. The other fields are in proc_pid_stat(5).
+    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    if not fields or fields[0] == b"Z":
+        raise ProcessLookupError(pid)
+    cpu_s = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return Usage(cpu_s, int(fields[17]), int(fields[21]) * os.sysconf("SC_PAGE_SIZE"))
+
+
+@dataclass(slots=True, eq=False)
+class Quota:
+    """One author's budget of CPU, memory, threads, log lines and messages to the agent."""
+
+    limits: SandboxLimits = field(default_factory=SandboxLimits)
+    log_lines: TokenBucket = field(default_factory=lambda: TokenBucket(LOG_LINES_PER_S, LOG_BURST))
+    messages: TokenBucket = field(default_factory=lambda: TokenBucket(MESSAGES_PER_S, MESSAGE_BURST))
+    call_slots: dict[str, asyncio.Semaphore] = field(default_factory=dict)
+    """The concurrency limit of each service that the agent provides to the processes."""
+    _cpu: TokenBucket = field(init=False)
+    _usage: dict[int, Usage] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self._cpu = TokenBucket(self.limits.cpu, CPU_BURST_S)
+
+    async def supervise(self, process: asyncio.subprocess.Process) -> str:
+        """Throttle a process until it must be killed. Return the limit that it exceeded, or "" if it has exited."""
+        pid, is_paused = process.pid, False
+        self._usage[pid] = Usage()
+        try:
+            with suppress(OSError):
+                while process.returncode is None:
+                    usage = read_usage(pid)
+                    self._cpu.spend(usage.cpu_s - self._usage[pid].cpu_s)
+                    self._usage[pid] = usage
+                    if excess := self._excess(usage):
+                        return excess
+                    if is_paused != (self._cpu.debt_s > 0):
+                        is_paused = not is_paused
+                        os.kill(pid, signal.SIGSTOP if is_paused else signal.SIGCONT)
+                    await asyncio.sleep(SAMPLE_INTERVAL_S)
+            return ""
+        finally:
+            del self._usage[pid]
+            # Charge the time since the last sample, or exiting often would be free.
+            self._cpu.spend(0 if is_paused else SAMPLE_INTERVAL_S)
+
+    def _excess(self, own: Usage) -> str:
+        """Describe the limit that the processes exceed together, if this process is the largest contributor."""
+        threads = [usage.threads for usage in self._usage.values()]
+        if sum(threads) > self.limits.threads and own.threads == max(threads):
+            return f"The author's processes had {sum(threads)} threads; the limit is {self.limits.threads}."
+        memory = [usage.resident_bytes for usage in self._usage.values()]
+        if sum(memory) > self.limits.memory_mib * MIB and own.resident_bytes == max(memory):
+            return f"The author's processes used {sum(memory) // MIB} MiB; the limit is {self.limits.memory_mib} MiB."
+        return ""
