@@ -2,6 +2,7 @@
 
 from pydantic import Field, field_validator, model_validator
 
+from agent.egress.config import EgressConfig
 from agent.performers.config import PerformerConfig
 from agent.releases.config import ReleasesConfig
 from agent.signer.config import RemoteSignerConfig, SignerListenConfig
@@ -103,6 +104,8 @@ class AgentConfig(StrictModel):
     SSL_CERT_DIR, PYTHONPATH and VIRTUAL_ENV. Never put the agent's secrets here. The handlers' own secrets are redacted
     in all output, unless a variable named `PUBLIC_…` has the same value.
     """
+    egress: EgressConfig = EgressConfig()
+    """The secrets, private hosts and limits for `ctx.http` in `workflows`. Releases use their creator's policy."""
     handler_timeout_s: float = Field(default=600.0, gt=0)
     """Maximum run time of a handler. The phase's deadline can end the handler sooner."""
     api: ApiConfig | None = None

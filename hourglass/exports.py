@@ -8,8 +8,12 @@ from hourglass.workflow.chain_reads import ChainReader, ChainReadError, Contract
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.feed_updates import moved_by
+<<<<<<< HEAD
 from hourglass.workflow.field_reducers import by_element, by_field, by_majority, common_items
 from hourglass.workflow.identifiers import Address
+=======
+from hourglass.workflow.http import HttpRefusedError
+>>>>>>> f29a4b1b (Add ctx.http, ctx.secret, the agent's egress and their mocks)
 from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
 from hourglass.workflow.reducers import (
     Reducer,
@@ -70,6 +74,7 @@ __all__ = [
     "Context",
     "ContractError",
     "EarlyStop",
+    "HttpRefusedError",
     "Latest",
     "NoResultError",
     "Phase",

@@ -1157,6 +1157,60 @@ class Reason(Enum):
         "The URL is malformed or not HTTPS, or its host has a private, loopback or other non-public address.",
         "Use a public HTTPS server, or ask the operators to allow the host as a private host.",
     )
+    HOST_NOT_DECLARED = (
+        "host_not_declared", Fault.AUTHOR,
+        "The handler sent a request to a host that its workflow does not declare.",
+        "The URL, or the target of a redirect, is not in the workflow's `hosts`.",
+        "Add the host to `Workflow(..., hosts=[...])`.",
+    )
+    HTTP_REQUEST_INVALID = (
+        "http_request_invalid", Fault.AUTHOR,
+        "The agent does not send this HTTP request.",
+        "The request is malformed, or has a method or header that handlers may not use.",
+        "Correct the request.",
+    )
+    HTTP_LIMIT_EXCEEDED = (
+        "http_limit_exceeded", Fault.AUTHOR,
+        "An HTTP request or its response exceeds a limit.",
+        "The request or response is too large, or the author has too many unfinished requests.",
+        "Transfer less data, or ask the operators to raise the limit in their `egress` settings.",
+    )
+    HTTP_UNREACHABLE = (
+        "http_unreachable", Fault.WORLD,
+        "The agent could not connect to a handler's HTTP server.",
+        "The DNS lookup, the connection or the TLS handshake failed, so the request was not sent.",
+        "Check the host's name and certificate, and the operator's firewall.",
+    )
+    HTTP_FAILED = (
+        "http_failed", Fault.WORLD,
+        "A handler's HTTP request received no valid response.",
+        "The connection broke, or the response was malformed. The server may have acted on the request.",
+        "Retry if the request is idempotent, or use another data source.",
+    )
+    HTTP_TIMED_OUT = (
+        "http_timed_out", Fault.WORLD,
+        "A handler's HTTP request timed out.",
+        "The server was slow, or the request waited for the author's rate or concurrency limit.",
+        "Raise the request's timeout, or send fewer requests.",
+    )
+    NO_HTTP = (
+        "no_http", Fault.USER,
+        "The handler uses `ctx.http`, which is not available here.",
+        "The handler runs in another process, in a test without `http=` or in a replay, or its call has ended.",
+        "Await requests in the handler itself. In a test, pass `http=`.",
+    )
+    SECRET_MISSING = (
+        "secret_missing", Fault.OPERATOR,
+        "The operator has not supplied a secret that the workflow declares.",
+        "The secret is not in the `egress` settings, is bound to other hosts, or has an unusable file.",
+        "Add the secret to `egress.secrets`, with its file and hosts. `hourglass doctor` shows the cause.",
+    )
+    SECRET_NOT_ALLOWED = (
+        "secret_not_allowed", Fault.AUTHOR,
+        "The request could expose one of the operator's secrets.",
+        "The secret is undeclared, or not allowed for this host or place, or the response could not be scrubbed.",
+        "Declare the secret and send it in an allowed header, or ask the operators to allow the host or place.",
+    )
     BUNDLE_UNAVAILABLE = (
         "bundle_unavailable", Fault.AUTHOR,
         "Neither the bus nor a mirror returned the release's bundle.",

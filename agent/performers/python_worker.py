@@ -48,6 +48,7 @@ from hourglass.workflow.chain_reads import (
 )
 from hourglass.workflow.compiling import validate_dynamic_condition
 from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
+from hourglass.workflow.http import HttpRefusedError, HttpSession
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import with_release
@@ -135,7 +136,7 @@ def _as_handler_error(code: Any) -> Iterator[None]:
         task = asyncio.current_task()
         if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
             raise  # the worker cancelled this task; the error did not originate in the handler
-        if isinstance(error, ChainReadError):
+        if isinstance(error, ChainReadError | HttpRefusedError):
             raise
         _print_traceback()
         raise HandlerError(Reason.HANDLER_FAILED, _format_error(error, code)) from error
@@ -194,6 +195,7 @@ async def perform_task(workflow: Workflow, request: Message) -> bytes:
         payload=request["payload"],
         operator=Address(request["operator"]),
         deadline=request["deadline"],
+        http_session=_http_session(request),
     )
     with _as_handler_error(workflow.task_handler):
         value = await workflow.task_handler(context)
@@ -258,7 +260,13 @@ def _context(workflow: Workflow, request: Message, chain: ChainSource | None) ->
         awaited_event=None if request["awaited"] is None else unpack_event(request["awaited"]),
         phases=workflow.phases,
         reader=None if at is None or chain is None else ChainReader(at[0], at[1], chain),
+        http_session=_http_session(request),
     )
+
+
+def _http_session(request: Message) -> HttpSession | None:
+    """Return a session on the `HttpChannel` that this process has added to the request, if any."""
+    return HttpSession(request["http"]) if "http" in request else None
 
 
 def reduce(workflow: Workflow, request: Message) -> bytes:

@@ -119,7 +119,7 @@ class AddressGuard:
             raise _forbidden("The URL contains a space or a control character; percent-encode it.")
         try:
             parsed = URL(url)
-            host, port = _host_of(parsed), parsed.port
+            host, port = host_of(parsed), parsed.port
         except ValueError:
             raise _forbidden("The URL's host or port is invalid.") from None
         is_exempt = self._is_exempt(host, port)
@@ -184,7 +184,7 @@ def parse_private_host(text: str) -> tuple[str, int | None]:
     try:
         url = URL(f"//[{text}]" if ":" in text and _ip_address_of(text) is not None else f"//{text}")
         if not re.search(r"[/?#@\s]", text):
-            return _host_of(url), url.explicit_port
+            return host_of(url), url.explicit_port
     except ValueError:
         pass
     raise ConfigError(Reason.INVALID_CONFIG, f"Invalid private host {text!r}; expected HOST or HOST:PORT.")
@@ -213,7 +213,7 @@ class _GuardedResolver(AbstractResolver):
         pass
 
 
-def _host_of(url: URL) -> str:
+def host_of(url: URL) -> str:
     """Return the URL's host as a lower-case ASCII name or a canonical IP address. Raises ValueError."""
     host = url.raw_host or ""
     if (address := _ip_address_of(host)) is not None and "%" not in host:

@@ -3,8 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
+from functools import partial
+from typing import Any, TypeVar
 
+from agent.egress.egress import Egress
 from agent.performers import python_worker
 from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import build_worker_request
@@ -25,23 +27,24 @@ class DirectPerformer:
     """Performer that runs a test's handlers in the current process, without a sandbox."""
 
     workflows: Mapping[bytes, Workflow]
+    egress: Egress | None = None
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of the phase or task."""
         if work.kind is ContractKind.TASK:
             return await _run_with_timeout(
-                timeout_s, python_worker.perform_task(self._task_workflow(), build_worker_request(work))
+                timeout_s, python_worker.perform_task(self._task_workflow(), self._request(work, timeout_s))
             )
         workflow = self._workflow(work.definition_hash)
         return await _run_with_timeout(
-            timeout_s, python_worker.perform(workflow, build_worker_request(work), _chain_source(work))
+            timeout_s, python_worker.perform(workflow, self._request(work, timeout_s), _chain_source(work))
         )
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch`."""
         workflow = self._workflow(work.definition_hash)
         return await _run_with_timeout(
-            timeout_s, python_worker.watch(workflow, build_worker_request(work), _chain_source(work))
+            timeout_s, python_worker.watch(workflow, self._request(work, timeout_s), _chain_source(work))
         )
 
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
@@ -54,7 +57,8 @@ class DirectPerformer:
         workflow = self._workflow(work.definition_hash)
         try:
             condition = await _run_with_timeout(
-                timeout_s, python_worker.condition(workflow, build_worker_request(work), _chain_source(work))
+                timeout_s,
+                python_worker.condition(workflow, self._request(work, timeout_s), _chain_source(work)),
             )
             return decode_filtered(*encode_filtered(condition), [index for index, _ in work.results])
         except DefinitionError as error:
@@ -64,7 +68,7 @@ class DirectPerformer:
         self, work: PerformerCall, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
-        request = build_worker_request(work) | {
+        request = self._request(work, timeout_s) | {
             "place": place,
             "events": [pack_event(event) for event in events],
         }
@@ -76,6 +80,14 @@ class DirectPerformer:
         """Run the phase's reducer."""
         request = {"phase": reduction.phase_index, "observations": reduction.observations}
         return python_worker.reduce(self._workflow(reduction.definition_hash), request)
+
+    def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
+        request = build_worker_request(work)
+        if self.egress is not None:
+            request["http"] = partial(
+                self.egress.serve, deadline=asyncio.get_running_loop().time() + timeout_s
+            )
+        return request
 
     def _task_workflow(self) -> Workflow:
         for workflow in self.workflows.values():

@@ -1,13 +1,17 @@
 """Helpers for unit-testing handlers and reducers without a network."""
 
 from collections.abc import Iterable, Mapping
+from functools import partial
+from math import inf
 from typing import Any
 
 from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
+from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.context import Context
+from hourglass.workflow.http import HttpSession
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -35,6 +39,8 @@ def context_for(
     block: int = 1,
     time: int = 0,
     awaited: SeenEvent | None = None,
+    http: MockHttp | None = None,
+    secrets: Mapping[str, str | MockSecret] | None = None,
 ) -> Context:
     """Build a `Context` for calling a phase's handler directly.
 
@@ -54,13 +60,16 @@ def context_for(
         block: The block number that `ctx.chain` reports.
         time: The block timestamp that `ctx.chain` reports.
         awaited: The event that met the phase's condition. Build the event with `logged`.
+        http: Mocks the servers behind `ctx.http`: a function from `httpx.Request` to `httpx.Response`, or an httpx
+            transport. Only the workflow's declared hosts are reachable.
+        secrets: The values of the workflow's secrets by name, each a string or a `MockSecret`.
 
     Returns:
         The context to pass to `phase.handler`.
 
     Raises:
         HandlerError: A result does not match its phase's type (`HANDLER_WRONG_TYPE`).
-        ValueError: `results` contains a phase that is not in `after`, or `chain` is invalid.
+        ValueError: `results` contains a phase that is not in `after`, `chain` is invalid, or a secret is undeclared.
     """
     for dependency in results or {}:
         if not any(dependency is other or dependency.name == other for other in phase.settings.after):
@@ -86,6 +95,7 @@ def context_for(
         deadline=ChainTime(0),
         awaited_event=awaited,
         reader=None if chain is None else _reader(chain, BlockNumber(block), ChainTime(time)),
+        http_session=HttpSession(partial(mock_egress(phase.permissions, http, secrets).serve, deadline=inf)),
     )
 
 

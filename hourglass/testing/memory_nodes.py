@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from agent import node as agent_node
+from agent.egress.egress import Egress
 from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import Signer
@@ -56,13 +57,14 @@ def start_agent(
     signer: Signer,
     workflow: Workflow,
     tasks: bool,
+    egress: Egress | None = None,
 ) -> asyncio.Task[None]:
     """Start an operator's agent, which serves this workflow."""
     config = agent_settings(
         _chain_settings(network), sets, api={"port": 0}, tracing=_tracing_settings(network)
     )
     workflow_hash = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
-    performer = DirectPerformer({workflow_hash: workflow})
+    performer = DirectPerformer({workflow_hash: workflow}, egress)
     handlers = Handlers(performer, config.handler_timeout_s)
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None

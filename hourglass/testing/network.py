@@ -52,6 +52,7 @@ from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.handlers import logged
 from hourglass.testing.memory_nodes import POLL_S, start_agent, start_aggregator, stop_nodes
 from hourglass.testing.memory_settings import operator_table_rows
+from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.phase_waits import parse_status, wait_for_status
 from hourglass.workflow import abi_signatures
@@ -606,6 +607,8 @@ async def memory_network(
     collector: str | None = None,
     consumers: Mapping[Address | str, ConsumerCallback] | None = None,
     chain: Mapping[Address | str, ContractSpec] | None = None,
+    http: MockHttp | None = None,
+    secrets: Mapping[str, str | MockSecret] | None = None,
 ) -> AsyncIterator[MemoryNetwork]:
     """Run a workflow on an in-memory network for the duration of an `async with` block.
 
@@ -631,12 +634,15 @@ async def memory_network(
             inside the block. Consumers without a function accept every result.
         chain: Mock contracts that handlers read through `ctx.chain`, in the format of
             `hourglass.testing.contract_answers`. Their events are emitted just before the network starts.
+        http: Mocks the servers behind `ctx.http`: a function from `httpx.Request` to `httpx.Response`, or an httpx
+            transport. Only the workflow's declared hosts are reachable.
+        secrets: The values of the workflow's secrets by name, each a string or a `MockSecret`.
 
     Yields:
         The running network.
 
     Raises:
-        ValueError: An argument refers to an unknown operator, operator set or consumer.
+        ValueError: An argument refers to an unknown operator, operator set, consumer or secret.
     """
     tasks = tasks or workflow.has_only_tasks
     operator_accounts = [new_account() for _ in weights]
@@ -689,7 +695,8 @@ async def memory_network(
             network._signers.append(signer)
             served = (others or {}).get(index, workflow)
             own_sets = (*signing_keys.bls, *signing_keys.ecdsa)
-            network.agents.append(start_agent(network, own_sets, signer, served, tasks))
+            egress = mock_egress(workflow.permissions, http, secrets)
+            network.agents.append(start_agent(network, own_sets, signer, served, tasks, egress))
         network._aggregator_starts = [
             partial(start_aggregator, network, account, tasks) for account in submitters
         ]

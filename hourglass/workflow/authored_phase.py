@@ -13,6 +13,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.context import Context, PhaseReference
 from hourglass.workflow.definition import Consumer, TriggerMode
 from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.permissions import Permissions
 from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer
@@ -78,6 +79,8 @@ class Phase(PhaseReference[T]):
     """The function that computes the condition, if a definition cannot express it. `trigger_condition` is then a
     placeholder.
     """
+    permissions: Permissions = field(default_factory=Permissions)
+    """The hosts and secrets that the phase's workflow declares."""
 
 
 MIN_CHECK_INTERVAL_S = 1

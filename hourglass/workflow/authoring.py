@@ -24,6 +24,7 @@ from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.field_reducers import require_fit
 from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
 from hourglass.workflow.observation_limits import encode_coordination
+from hourglass.workflow.permissions import Permissions
 from hourglass.workflow.phase_arguments import (
     Duration,
     avs_address,
@@ -618,6 +619,11 @@ class Workflow(AutomaticStarts):
         )
 
     @property
+    def permissions(self) -> Permissions:
+        """The declared hosts and secrets."""
+        return Permissions(tuple(self.hosts), tuple(self.secrets))
+
+    @property
     def has_only_tasks(self) -> bool:
         """True if the workflow has a TaskMailbox task handler but no phases, and therefore no on-chain definition."""
         return self.task_handler is not None and not self.phases
@@ -646,6 +652,9 @@ class Workflow(AutomaticStarts):
         if phase.reducer is not None:
             require_fit(phase.reducer, phase.value_type.shape, f"phase {phase.name!r}")
         numbered = replace(phase, index=PhaseIndex(len(self.phases)), workflow=self.name)
+        numbered = replace(
+            phase, index=PhaseIndex(len(self.phases)), workflow=self.name, permissions=self.permissions
+        )
         self.phases.append(numbered)
         return numbered
 

@@ -6,6 +6,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
+from hourglass.workflow.http import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, is_result, name_topics
 from hourglass.workflow.value_codecs import ValueType, decode_struct
@@ -50,7 +51,7 @@ class PhaseReference(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Context:
+class Context(HttpAccess):
     """The inputs of one handler call.
 
     In an IMMEDIATE, CONDITIONAL or AGGREGATION phase, the handler must be deterministic: it must compute the same
@@ -96,6 +97,8 @@ class Context:
     """The workflow's phases, used to reject references to other workflows' phases. Empty if unknown."""
     reader: ChainReader | None = field(default=None, repr=False, compare=False)
     """The reader that `chain` returns, or None if chain reads are unavailable."""
+    http_session: HttpSession | None = field(default=None, repr=False, compare=False)
+    """The source of `http`, or None if HTTP is unavailable."""
 
     @property
     def event(self) -> StartingEvent:
@@ -187,8 +190,8 @@ class Context:
 
     def __reduce__(self) -> tuple[Any, ...]:
         # A handler may send its context to another process. Omit the phases, whose functions cannot be pickled, and the
-        # reader, which works only in this process.
-        excluded = ("phases", "reader")
+        # reader and HTTP session, which work only in this process.
+        excluded = ("phases", "reader", "http_session")
         return Context, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
 
     def _raw_result(self, phase: PhaseReference[T] | str) -> bytes | None:
@@ -245,7 +248,7 @@ def _is_same_phase(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool
 
 
 @dataclass(frozen=True, slots=True)
-class TaskContext:
+class TaskContext(HttpAccess):
     """The inputs of a TaskMailbox task. The handler must compute the same bytes on every operator from these alone."""
 
     task_hash: ExecutionId
@@ -256,6 +259,12 @@ class TaskContext:
     """The address of the operator running the handler. The result must not depend on it."""
     deadline: ChainTime
     """The Unix time after which the mailbox rejects the result."""
+    http_session: HttpSession | None = field(default=None, repr=False, compare=False)
+    """The source of `http`, or None if HTTP is unavailable."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # The HTTP session works only in this process.
+        return TaskContext, (self.task_hash, self.payload, self.operator, self.deadline)
 
 
 TaskHandler = Callable[[TaskContext], Awaitable[bytes]]

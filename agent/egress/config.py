@@ -1,0 +1,100 @@
+"""The operator's policy for one author's HTTP requests."""
+
+import re
+
+from pydantic import Field, field_validator
+
+from hourglass.secrets.files import HEADER_NAME
+from hourglass.settings.types import FilePath, StrictModel
+from hourglass.workflow.declarations import is_host, is_secret_name
+from hourglass.workflow.http import MAX_REQUEST_BYTES
+
+MIB = 1024 * 1024
+CREDENTIAL_HEADERS = ("Authorization", "X-API-Key", "API-Key", "X-Goog-API-Key", "X-Auth-Token")
+PARAMETER_NAME = re.compile(r"[A-Za-z0-9_.~-]{1,64}")
+PATH_PREFIX = re.compile(r"/[A-Za-z0-9_.~/-]{0,255}")
+
+
+def _exact_hosts(hosts: tuple[str, ...]) -> tuple[str, ...]:
+    if not all(host.isascii() and is_host(host.lower()) for host in hosts):
+        raise ValueError("write each host as HOST or HOST:PORT, without a scheme, path or wildcard")
+    return tuple(host.lower() for host in hosts)
+
+
+class SecretBinding(StrictModel):
+    """The hosts that may receive a secret, and the places in a request where it may appear."""
+
+    hosts: tuple[str, ...] = Field(min_length=1)
+    """The only hosts that receive the secret, each as `host` or `host:port`."""
+    headers: tuple[str, ...] = CREDENTIAL_HEADERS
+    """The headers that may carry the secret. Avoid headers that a server stores or displays, such as `User-Agent`."""
+    query: tuple[str, ...] = ()
+    """The query parameters that may carry the secret, such as `apikey`."""
+    path_prefix: str | None = None
+    """Allows the secret in the URL's path, directly after this prefix, such as `/v2/`."""
+
+    _check_hosts = field_validator("hosts")(_exact_hosts)
+
+    @field_validator("headers")
+    @classmethod
+    def _check_headers(cls, names: tuple[str, ...]) -> tuple[str, ...]:
+        if not all(map(HEADER_NAME.fullmatch, names)):
+            raise ValueError("list header names, such as X-API-Key")
+        return names
+
+    @field_validator("query")
+    @classmethod
+    def _check_query(cls, names: tuple[str, ...]) -> tuple[str, ...]:
+        if not all(map(PARAMETER_NAME.fullmatch, names)):
+            raise ValueError("list parameter names, such as apikey")
+        return names
+
+    @field_validator("path_prefix")
+    @classmethod
+    def _check_path_prefix(cls, prefix: str | None) -> str | None:
+        if prefix is not None and not PATH_PREFIX.fullmatch(prefix):
+            raise ValueError("write the part of the path before the secret, such as /v2/")
+        return prefix
+
+
+class SecretConfig(SecretBinding):
+    """A secret that the agent inserts into a handler's requests. The handler receives only a placeholder."""
+
+    file: FilePath
+    """The file that contains the secret. The agent reads it for each request, so rotation needs no restart."""
+
+
+class EgressConfig(StrictModel):
+    """The secrets, private hosts and limits for one author's `ctx.http` requests."""
+
+    secrets: dict[str, SecretConfig] = Field(default={})
+    """The secrets, by the names that workflows declare."""
+    private_hosts: tuple[str, ...] = ()
+    """Hosts that may have private or loopback addresses and may use plain HTTP, each as `host` or `host:port`. Without
+    a port, every port is allowed. The workflow must also declare the host.
+    """
+    ca_file: FilePath | None = None
+    """PEM file with the CA certificates that verify servers, instead of the system trust store."""
+    max_request_bytes: int = Field(default=MAX_REQUEST_BYTES, ge=0, le=MAX_REQUEST_BYTES)
+    """Maximum size of a request body."""
+    max_response_bytes: int = Field(default=4 * MIB, ge=1, le=32 * MIB)
+    """Maximum size of a response body, after decompression."""
+    max_concurrent: int = Field(default=16, ge=1, le=256)
+    """Maximum number of requests in flight. Further requests wait."""
+    requests_per_second: float = Field(default=50.0, gt=0, allow_inf_nan=False)
+    """Maximum sustained request rate, including retries and redirects. One second's worth may be sent in a burst."""
+    timeout_s: float = Field(default=300.0, gt=0, allow_inf_nan=False)
+    """Maximum duration of a request, including waiting and retries. The handler may choose a shorter timeout."""
+    retries: int = Field(default=2, ge=0, le=10)
+    """Maximum number of times that a failed request is retried."""
+    cache_bytes: int = Field(default=4 * MIB, ge=0)
+    """Size of the response cache, which only requests with `Cache-Control: max-age` use. 0 disables caching."""
+
+    _check_private_hosts = field_validator("private_hosts")(_exact_hosts)
+
+    @field_validator("secrets")
+    @classmethod
+    def _check_secret_names(cls, secrets: dict[str, SecretConfig]) -> dict[str, SecretConfig]:
+        if not all(map(is_secret_name, secrets)):
+            raise ValueError("name each secret with letters, digits and underscores, such as LLM_KEY")
+        return secrets

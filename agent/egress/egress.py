@@ -1,0 +1,69 @@
+"""Serves the `ctx.http` requests of one release, or of local workflows."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from agent.egress.gateway import Gateway
+from hourglass.errors import ConfigError, RefusedError
+from hourglass.workflow.permissions import Permissions, overlap
+
+
+class Egress:
+    """An author's gateway, restricted to declared hosts and secrets. It holds no resources of its own.
+
+    Args:
+        hosts: The declared hosts. For a release, pass the manifest's.
+        secrets: The names of the declared secrets.
+        gateway: The author's gateway.
+
+    Raises:
+        DefinitionError: A host or a secret's name is invalid.
+    """
+
+    def __init__(self, hosts: Iterable[str], secrets: Iterable[str], gateway: Gateway) -> None:
+        self.permissions = Permissions.parse(hosts, secrets)
+        self._gateway = gateway
+
+    def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> "Egress":
+        """Return the egress for a worker process that claims these declarations. A release's claims are ignored."""
+        return self
+
+    def missing_secrets(self) -> tuple[str, ...]:
+        """Return the names of the declared secrets that cannot be used now. Safe to publish."""
+        return tuple(self.secret_problems())
+
+    def secret_problems(self) -> dict[str, str]:
+        """Return the cause for each missing secret. The texts name the operator's files, so do not publish them."""
+        problems = {name: self._problem_with(name) for name in self.permissions.secrets}
+        return {name: problem for name, problem in problems.items() if problem}
+
+    async def serve(self, message: object, deadline: float) -> dict[str, Any]:
+        """Perform an untrusted request before `deadline`, in event loop time, and return the `HttpChannel` reply."""
+        try:
+            response = await self._gateway.perform(message, self.permissions, deadline)
+        except RefusedError as error:
+            return {"reason": error.reason.code, "detail": error.detail}
+        headers = [[name.encode("latin-1"), value.encode("latin-1")] for name, value in response.headers]
+        return {"status": response.status, "headers": headers, "body": response.body}
+
+    def _problem_with(self, name: str) -> str | None:
+        if (secret := self._gateway.secrets.get(name)) is None:
+            return "It is not in the settings."
+        if not overlap(self.permissions.hosts, secret.binding.hosts):
+            return f"It is bound to {', '.join(secret.binding.hosts)}, which the workflow does not declare."
+        try:
+            secret.value()
+        except ConfigError as error:
+            return error.detail
+        return None
+
+
+class LocalEgress(Egress):
+    """The egress of local workflow files. They have no manifest, so the declarations in the loaded code apply."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        super().__init__((), (), gateway)
+
+    def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> Egress:
+        """Return an egress with the loaded code's declarations. Raises DefinitionError if they are invalid."""
+        return Egress(hosts, secrets, self._gateway)

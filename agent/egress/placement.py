@@ -1,0 +1,110 @@
+"""Replaces placeholders with secrets, in the places that the operator allows.
+
+A secret must be the whole value of its header or parameter. With padding around it, a handler could slide the secret
+through the excerpt that a server's error message quotes.
+"""
+
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Callable
+from dataclasses import replace
+from urllib.parse import quote, unquote
+
+from yarl import URL
+
+from agent.egress.requests import Request, canonical_name
+from agent.egress.secrets import BoundSecret
+from hourglass.errors import ConfigError, RefusedError
+from hourglass.reasons import Reason
+from hourglass.workflow.permissions import PLACEHOLDER
+
+SCHEME = re.compile(r"(?:(?:bearer|token|basic|key|apikey|api-key|bot) )?", re.IGNORECASE)
+Lookup = Callable[[str], BoundSecret]
+"""Returns the named secret if the request may use it. Raises RefusedError otherwise."""
+
+
+def insert_secrets(request: Request, lookup: Lookup) -> Request:
+    """Return the request with secrets in place of the placeholders in its headers and URL. Raises RefusedError."""
+    names = [canonical_name(name) for name, _ in request.headers]
+    headers = tuple(
+        (name, _in_header(name, value, names.count(canonical_name(name)) == 1, lookup))
+        for name, value in request.headers
+    )
+    url = request.url
+    if PLACEHOLDER.search(url.raw_path_qs):
+        url = URL.build(
+            scheme=url.scheme,
+            authority=url.raw_authority,
+            path=_in_path(url.raw_path, lookup),
+            query_string=_in_query(url.raw_query_string, lookup),
+            encoded=True,
+        )
+    return replace(request, url=url, headers=headers)
+
+
+def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:
+    credentials = _basic_credentials(value)
+    found = PLACEHOLDER.search(value if credentials is None else credentials)
+    if found is None:
+        return value
+    secret = lookup(found[1])
+    if name.lower() not in map(str.lower, secret.binding.headers):
+        raise _misplaced(secret, f"in the header {name[:64]!a}")
+    before, after = found.string[: found.start()], found.string[found.end() :]
+    if is_unique and credentials is None and SCHEME.fullmatch(before) and not after:
+        return before + _value_of(secret)
+    is_password = before.endswith(":") and before.count(":") == 1 and not after
+    if is_unique and credentials is not None and (is_password or (before, after) == ("", ":")):
+        return "Basic " + b64encode((before + _value_of(secret) + after).encode()).decode()
+    raise _misplaced(secret, "next to other text, except a scheme such as `Bearer`, or in a repeated header")
+
+
+def _basic_credentials(value: str) -> str | None:
+    """Return the `user:password` of HTTP Basic authentication, or None for any other header value."""
+    scheme, _, encoded = value.partition(" ")
+    try:
+        return b64decode(encoded, validate=True).decode() if scheme.lower() == "basic" else None
+    except ValueError:
+        return None
+
+
+def _in_path(path: str, lookup: Lookup) -> str:
+    found = PLACEHOLDER.search(path)
+    if found is None:
+        return path
+    secret, before, after = lookup(found[1]), path[: found.start()], path[found.end() :]
+    if before != secret.binding.path_prefix or after[:1] not in ("", "/") or PLACEHOLDER.search(after):
+        raise _misplaced(secret, "at this place in the path")
+    return before + quote(_value_of(secret), safe=":") + after
+
+
+def _in_query(query: str, lookup: Lookup) -> str:
+    parameters = query.split("&")
+    names = [unquote(parameter.partition("=")[0]) for parameter in parameters]
+    for index, parameter in enumerate(parameters):
+        if (found := PLACEHOLDER.search(parameter)) is not None:
+            secret, (name, _, value) = lookup(found[1]), parameter.partition("=")
+            if name not in secret.binding.query or value != found[0] or names.count(name) > 1:
+                raise _misplaced(secret, f"at this place in the query parameter {name[:64]!a}")
+            parameters[index] = f"{name}={quote(_value_of(secret), safe='')}"
+    return "&".join(parameters)
+
+
+def _value_of(secret: BoundSecret) -> str:
+    try:
+        return secret.value()
+    except ConfigError:
+        # The cause names the operator's file, and the author reads this message.
+        raise RefusedError(
+            Reason.SECRET_MISSING, f"The operator's file for {secret.name} is unusable."
+        ) from None
+
+
+def _misplaced(secret: BoundSecret, place: str) -> RefusedError:
+    binding = secret.binding
+    allowed = [f"header {name}" for name in binding.headers] + [f"parameter {name}" for name in binding.query]
+    allowed += [f"the path after {binding.path_prefix}"] if binding.path_prefix else []
+    return RefusedError(
+        Reason.SECRET_NOT_ALLOWED,
+        f"{secret.name} may not appear {place}. Allowed: {', '.join(allowed) or 'nowhere'}.",
+    )

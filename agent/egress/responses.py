@@ -1,0 +1,86 @@
+"""Prepares a server's response for the handler: decompresses it within the size limit, and removes secrets."""
+
+import zlib
+from collections.abc import Sequence
+
+from agent.egress.requests import Response, header
+from agent.egress.secrets import BoundSecret
+from hourglass.errors import RefusedError
+from hourglass.reasons import Reason
+
+FRAMING_HEADERS = frozenset(
+    {
+        "connection",
+        "keep-alive",
+        "transfer-encoding",
+        "trailer",
+        "upgrade",
+        "content-encoding",
+        "content-length",
+    }
+)
+"""Headers that describe the response on the wire. A compressed length would also reveal whether a guess matches part
+of an echoed secret (the BREACH attack).
+"""
+ARCHIVE_SIGNATURES = (
+    b"\x1f\x8b\x08",
+    b"PK\x03\x04",
+    b"\x28\xb5\x2f\xfd",
+    b"\xfd7zXZ\x00",
+    b"BZh9",
+    b"\x78\x9c",
+    b"\x78\xda",
+)
+"""The first bytes of gzip, ZIP, Zstandard, xz, bzip2 and zlib data."""
+GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
+PARTIAL_CONTENT = 206
+
+
+def prepare_response(response: Response, secrets: Sequence[BoundSecret], max_bytes: int) -> Response:
+    """Return what the handler may see of a response from a host that may know `secrets`. Raises RefusedError."""
+    body = _decompress(response, max_bytes)
+    headers = [(name, value) for name, value in response.headers if name not in FRAMING_HEADERS]
+    if secrets:
+        if response.status == PARTIAL_CONTENT or body.startswith(ARCHIVE_SIGNATURES):
+            raise RefusedError(
+                Reason.SECRET_NOT_ALLOWED,
+                "The host receives a secret, and its response is partial or an archive, which cannot be scrubbed.",
+            )
+        # A session cookie is as good as the secret that obtained it.
+        headers = [(name, value) for name, value in headers if name != "set-cookie"]
+        text = body.decode("latin-1")
+        for secret in secrets:
+            text = secret.scrub(text)
+            headers = [(name, secret.scrub(value)) for name, value in headers if secret.scrub(name) == name]
+            if len(text) > max_bytes:
+                raise too_large(max_bytes)
+        body = text.encode("latin-1")
+    # The response to HEAD has a length but no body.
+    length = str(len(body)) if body or secrets else header(response.headers, "content-length") or "0"
+    return Response(response.status, (*headers, ("content-length", length)), body)
+
+
+def too_large(max_bytes: int) -> RefusedError:
+    """Return the refusal for a response body above the limit."""
+    return RefusedError(
+        Reason.HTTP_LIMIT_EXCEEDED, f"The response body exceeds the limit of {max_bytes:,} bytes."
+    )
+
+
+def _decompress(response: Response, max_bytes: int) -> bytes:
+    encoding = header(response.headers, "content-encoding").lower()
+    is_plain_transfer = header(response.headers, "transfer-encoding").lower() in ("", "chunked")
+    if not response.body or (is_plain_transfer and encoding in ("", "identity")):
+        return response.body
+    if not is_plain_transfer or encoding not in ("gzip", "x-gzip", "deflate"):
+        raise RefusedError(Reason.HTTP_FAILED, "The response has an encoding other than gzip or deflate.")
+    decompressor = zlib.decompressobj(GZIP_OR_ZLIB)
+    try:
+        body = decompressor.decompress(response.body, max_bytes + 1)
+    except zlib.error:
+        body = b""
+    if len(body) > max_bytes:
+        raise too_large(max_bytes)
+    if not decompressor.eof or decompressor.unused_data:
+        raise RefusedError(Reason.HTTP_FAILED, "The response's compressed body is corrupt.")
+    return body

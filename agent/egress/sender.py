@@ -1,0 +1,78 @@
+"""Sends one HTTP request over the network."""
+
+import ssl
+from typing import Protocol
+
+import aiohttp
+
+from agent.egress.requests import Request, Response, decode_headers
+from agent.egress.responses import too_large
+from hourglass.errors import RefusedError
+from hourglass.reasons import Reason
+from hourglass.runtime.address_guard import AddressGuard
+
+
+class Sender(Protocol):
+    """Sends requests, without following redirects or decompressing responses."""
+
+    async def send(self, request: Request, max_bytes: int) -> Response:
+        """Return the response. Raises RefusedError, with HTTP_UNREACHABLE only if the request was not sent."""
+
+    async def close(self) -> None:
+        """Close all connections."""
+
+
+class NetworkSender:
+    """A `Sender` with one connection pool, which it creates on first use."""
+
+    def __init__(self, guard: AddressGuard, max_connections: int) -> None:
+        self._guard, self._max_connections = guard, max_connections
+        self._session: aiohttp.ClientSession | None = None
+
+    async def send(self, request: Request, max_bytes: int) -> Response:
+        """Return the response. Errors never quote aiohttp's messages, which contain the URL and response data."""
+        if self._session is None:
+            self._session = self._guard.session(
+                max_connections=self._max_connections,
+                auto_decompress=False,
+                timeout=aiohttp.ClientTimeout(),
+                skip_auto_headers=("Content-Type",),
+            )
+        try:
+            async with self._session.request(
+                request.method,
+                request.url,
+                headers=request.headers,
+                data=request.body or None,
+                allow_redirects=False,
+            ) as response:
+                body = bytearray()
+                async for chunk in response.content.iter_any():
+                    body += chunk
+                    if len(body) > max_bytes:
+                        raise too_large(max_bytes)
+                return Response(response.status, decode_headers(response.raw_headers), bytes(body))
+        except aiohttp.ClientConnectorError as error:
+            raise RefusedError(
+                Reason.HTTP_UNREACHABLE, f"{request.host}: {_connect_failure(error)}."
+            ) from None
+        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError, ValueError) as error:
+            raise RefusedError(
+                Reason.HTTP_FAILED, f"{request.host} sent no valid response ({type(error).__name__})."
+            ) from None
+
+    async def close(self) -> None:
+        """Close all connections."""
+        session, self._session = self._session, None
+        if session is not None:
+            await session.close()
+
+
+def _connect_failure(error: aiohttp.ClientConnectorError) -> str:
+    if isinstance(error, aiohttp.ClientConnectorDNSError):
+        return "the DNS lookup failed"
+    if isinstance(error, ssl.CertificateError):
+        return "the TLS certificate is not trusted"
+    return (
+        "the TLS handshake failed" if isinstance(error, aiohttp.ClientSSLError) else "the connection failed"
+    )
