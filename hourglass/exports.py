@@ -8,12 +8,9 @@ from hourglass.workflow.chain_reads import ChainReader, ChainReadError, Contract
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.feed_updates import moved_by
-<<<<<<< HEAD
 from hourglass.workflow.field_reducers import by_element, by_field, by_majority, common_items
-from hourglass.workflow.identifiers import Address
-=======
 from hourglass.workflow.http import HttpRefusedError
->>>>>>> f29a4b1b (Add ctx.http, ctx.secret, the agent's egress and their mocks)
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
 from hourglass.workflow.reducers import (
     Reducer,

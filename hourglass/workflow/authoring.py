@@ -651,7 +651,6 @@ class Workflow(AutomaticStarts):
             raise DefinitionError(f"phase {phase.name!r}: another phase has this name.")
         if phase.reducer is not None:
             require_fit(phase.reducer, phase.value_type.shape, f"phase {phase.name!r}")
-        numbered = replace(phase, index=PhaseIndex(len(self.phases)), workflow=self.name)
         numbered = replace(
             phase, index=PhaseIndex(len(self.phases)), workflow=self.name, permissions=self.permissions
         )
