@@ -65,8 +65,12 @@ def contract_address(name: str) -> Address:
             f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
             "`hourglass deploy contracts`, or add its address to the file."
         )
-    placeholder = Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
-    return _record_lookup(placeholder, folder, name, chain_id)
+    return _record_lookup(placeholder_address(name), folder, name, chain_id)
+
+
+def placeholder_address(name: str) -> Address:
+    """Return the address that stands for an undeployed contract on a local chain."""
+    return Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
 
 
 def check_addresses_match_chain(data: bytes, chain_id: int) -> None:

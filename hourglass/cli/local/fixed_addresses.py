@@ -1,0 +1,73 @@
+"""Deploys a project's contracts on anvil at the addresses that `contract_address` already returns.
+
+A test imports its workflow before any chain runs, so the addresses are fixed first. Like Foundry's `deployCodeTo`, this
+module runs each constructor at the wanted address. It writes nothing into the project.
+"""
+
+import shutil
+import subprocess
+import warnings
+from pathlib import Path
+
+from hourglass.chain.create2 import FACTORY, SALT, address_of_creation
+from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.project.artifacts import compiled_contract
+from hourglass.cli.project.contracts import creation_code
+from hourglass.cli.project.settings import load_project
+from hourglass.errors import ChainError
+from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
+from hourglass.project.foundry_output import foundry_output
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.deployment import Deployment
+from hourglass.workflow.identifiers import Address
+
+MAX_RUNTIME_BYTES = 24_576
+"""The contract size limit of EIP-170, which `anvil_setCode` does not enforce."""
+
+
+def compile_if_changed(folder: Path) -> None:
+    """Run `forge build` if a Solidity source is newer than every artifact. Raises ConfigError if the build fails."""
+    out, sources = foundry_output(folder)
+    built_at = max((path.stat().st_mtime_ns for path in out.glob("**/*.json")), default=0)
+    changed = [path for path in (out.parent / sources).rglob("*.sol") if path.stat().st_mtime_ns > built_at]
+    if not changed:
+        return
+    if (forge := shutil.which("forge")) is None:
+        warnings.warn(f"{changed[0]} is newer than {out}, and forge is not on PATH to rebuild it.", stacklevel=1)
+        return
+    build = subprocess.run([forge, "build"], cwd=out.parent, capture_output=True, text=True, check=False)
+    if build.returncode:
+        raise invalid_config(f"`forge build` failed in {out.parent}:\n{build.stdout}{build.stderr}")
+
+
+async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:
+    """Deploy the project's contracts and mocks, and return their addresses by name. Raises ConfigError."""
+    recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
+    references = {"creator": deployment.admin.address, "deliveries": deployment.deliveries}
+    # Constructors see the same `msg.sender` as under `hourglass deploy contracts`.
+    await anvil.request("anvil_impersonateAccount", str(FACTORY))
+    await anvil.fund(FACTORY, 10**21)
+    for name, (contract, *arguments) in load_project(folder).all_contracts.items():
+        for library in compiled_contract(folder, str(contract)).libraries:
+            await _construct(anvil, f"a library of {name}", address_of_creation(library, SALT), library)
+        code = creation_code(folder, str(contract), arguments, references | deployed)
+        deployed[name] = recorded.get(name) or placeholder_address(name)
+        await _construct(anvil, name, deployed[name], code)
+    await anvil.request("anvil_stopImpersonatingAccount", str(FACTORY))
+    return deployed
+
+
+async def _construct(anvil: Anvil, name: str, address: Address, creation: bytes) -> None:
+    call = {"from": str(FACTORY), "to": str(address)}
+    await anvil.request("anvil_setCode", str(address), f"0x{creation.hex()}")
+    await anvil.request("anvil_setNonce", str(address), "0x1")  # as after CREATE2 (EIP-161)
+    try:
+        runtime = await anvil.request("eth_call", call, "latest")
+        receipt = await anvil.request("eth_sendTransactionSync", call)
+    except ChainError as error:
+        raise invalid_config(f"The constructor of {name} failed: {error.detail}") from error
+    if receipt["status"] != "0x1":
+        raise invalid_config(f"The constructor of {name} reverted.")
+    if (size := len(runtime) // 2 - 1) > MAX_RUNTIME_BYTES:
+        raise invalid_config(f"{name} has {size:,} bytes of code, but Ethereum allows {MAX_RUNTIME_BYTES:,}.")
+    await anvil.request("anvil_setCode", str(address), runtime)
