@@ -90,7 +90,7 @@ async def outcomes(anvil: Anvil, world: ChainUnderTest, call: Call) -> tuple[set
     return found, least
 
 
-async def test_at_every_gas_limit_a_call_does_all_of_its_work_or_none(
+async def test_call_is_atomic_at_every_gas_limit(
     opened: tuple[Anvil, ChainUnderTest, Deployment],
 ) -> None:
     """A later phase is started on what a verifier says, which might run out of gas alone."""
@@ -107,7 +107,7 @@ async def test_at_every_gas_limit_a_call_does_all_of_its_work_or_none(
     assert found == {("PhaseTimedOut", "PhaseGivenUp", "PhaseStarted")}
 
 
-async def test_a_submitter_is_paid_what_it_spent_and_never_more(
+async def test_submitter_reimbursement_never_exceeds_gas_spent(
     opened: tuple[Anvil, ChainUnderTest, Deployment],
 ) -> None:
     """Above 2^24 gas a contract does not see what storage takes, and pays less."""
@@ -131,7 +131,7 @@ async def test_a_submitter_is_paid_what_it_spent_and_never_more(
     assert 0 < above < usual
 
 
-async def test_ether_reaches_an_account_that_was_not_there(
+async def test_withdrawal_to_a_new_account_succeeds(
     opened: tuple[Anvil, ChainUnderTest, Deployment],
 ) -> None:
     """Creating it takes 183,600 gas, where any transfer took 21,000 in all."""

@@ -56,7 +56,7 @@ async def deployed(anvil: Anvil) -> tuple[Address, Address]:
     return machine, verifier
 
 
-async def test_a_result_starts_63_phases_after_strangers_have_joined_their_sets(
+async def test_result_starts_63_phases_after_third_parties_join_the_operator_sets(
     on_fork: Callable[[str], None],
 ) -> None:
     on_fork("amsterdam")

@@ -32,7 +32,7 @@ Open = Callable[[int], AbstractAsyncContextManager[Any]]
 
 
 @pytest.mark.parametrize(("fork", "is_dear"), [("osaka", False), ("amsterdam", True)])
-async def test_the_contracts_come_up_on_either_fork(
+async def test_contracts_deploy_on_both_forks(
     on_fork: Callable[[str], None], fork: str, is_dear: bool
 ) -> None:
     on_fork(fork)
@@ -78,7 +78,7 @@ async def test_a_devkit_project_is_deployed_and_run(on_fork: Callable[[str], Non
 
 
 @pytest.mark.parametrize(("size", "absent"), [(32, 35), (32, 41), (4_096, 4)])
-async def test_a_certificate_is_mined_however_many_are_absent(
+async def test_certificate_is_mined_with_many_non_signers(
     on_fork: Callable[[str], None], network: Open, size: int, absent: int
 ) -> None:
     on_fork("amsterdam")

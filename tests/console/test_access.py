@@ -123,7 +123,7 @@ async def test_the_form_leads_to_no_other_place(guarded: str, visitor: ClientSes
         assert answer.headers["Location"] == "/console/"
 
 
-async def test_pages_may_load_nothing_from_elsewhere_and_run_no_script_of_their_own(
+async def test_content_security_policy_blocks_external_resources_and_inline_scripts(
     shown: Scene, visitor: ClientSession
 ) -> None:
     for path in ("", "operators", "executions/0x" + "00" * 32):
@@ -135,7 +135,7 @@ async def test_pages_may_load_nothing_from_elsewhere_and_run_no_script_of_their_
             assert "<script>" not in await answer.text()
 
 
-async def test_nothing_can_be_changed(shown: Scene, visitor: ClientSession) -> None:
+async def test_write_methods_return_405(shown: Scene, visitor: ClientSession) -> None:
     for method in ("POST", "PUT", "PATCH", "DELETE"):
         for path in ("", "operators", "events"):
             async with visitor.request(method, shown.url + path) as answer:

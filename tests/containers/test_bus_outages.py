@@ -92,7 +92,7 @@ def logged(hosts: Hosts, text: str) -> int:
     return sum(hosts.host(name).logs().count(text.encode()) for name in (*AGGREGATORS, *OPERATORS))
 
 
-async def test_rolling_restart_keeps_all_answers(
+async def test_rolling_restart_keeps_all_responses(
     hosts: Hosts, driver: NetworkDriver, record_property: Callable[[str, object], None]
 ) -> None:
     waits = []

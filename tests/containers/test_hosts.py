@@ -67,7 +67,9 @@ async def test_a_phase_does_without_two_who_are_cut_off_and_they_come_late_and_n
     await everybody_signs(driver)
 
 
-async def test_any_server_of_the_bus_may_be_killed(hosts: Hosts, driver: NetworkDriver) -> None:
+async def test_executions_complete_after_any_bus_server_is_killed(
+    hosts: Hosts, driver: NetworkDriver
+) -> None:
     """One of the three leads the streams."""
     for server in SERVERS:
         hosts.host(server).kill()
@@ -79,7 +81,7 @@ async def test_any_server_of_the_bus_may_be_killed(hosts: Hosts, driver: Network
     await everybody_signs(driver)
 
 
-async def test_a_minority_of_the_bus_may_be_cut_off_with_whoever_is_there(
+async def test_executions_complete_while_a_bus_minority_is_partitioned(
     hosts: Hosts, driver: NetworkDriver
 ) -> None:
     with hosts.cut_off("nats-3", "operator-4", "operator-5", together=True):
@@ -87,7 +89,9 @@ async def test_a_minority_of_the_bus_may_be_cut_off_with_whoever_is_there(
     await everybody_signs(driver)
 
 
-async def test_a_whole_site_may_go_and_come_back(hosts: Hosts, driver: NetworkDriver) -> None:
+async def test_executions_complete_while_a_site_is_partitioned_and_after_it_rejoins(
+    hosts: Hosts, driver: NetworkDriver
+) -> None:
     with hosts.cut_off(SITE, *AT_THE_SITE):
         await completes(driver)
     await everybody_signs(driver)

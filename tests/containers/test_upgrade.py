@@ -31,7 +31,7 @@ def forget_new_settings(hosts: Hosts, name: str) -> None:
     file.write_text(yaml.safe_dump(settings), "utf-8")
 
 
-async def test_every_node_is_replaced_by_the_next_release_and_no_tick_is_lost(
+async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
     hosts: Hosts, driver: NetworkDriver, previous: str, record_property: Callable[[str, object], None]
 ) -> None:
     nodes = (*AGGREGATORS, *OPERATORS)

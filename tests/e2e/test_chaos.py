@@ -11,7 +11,7 @@ LONGEST_S = 6.0
 
 
 @pytest.mark.timeout(400)
-async def test_a_storm_with_every_kind_of_fault_breaks_no_promise() -> None:
+async def test_chaos_run_with_every_fault_kind_violates_no_invariant() -> None:
     diary: list[str] = []
     plan = Plan(1, STORM_S, ALL, STORM_S / len(ALL), LONGEST_S)
     outcome = await run(plan, diary.append)

@@ -50,7 +50,7 @@ async def double_sign(play: LocalNetworkDriver, agent: LocalNode, execution: Exe
             await bus.publish(str(subject_of(attestation)), encode(attestation))
 
 
-async def test_committed_operator_is_detected_named_and_slashed_and_an_uncommitted_one_is_not(
+async def test_cross_round_equivocation_is_slashed_only_for_a_committed_operator(
     start: Start, workflows: Path, tmp_path: Path
 ) -> None:
     spec = f"{workflows / 'in_a_row.py'}:row"

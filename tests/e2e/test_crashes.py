@@ -86,7 +86,7 @@ async def test_aggregator_killed_between_proposal_and_quorum(
 
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "secured"])
-async def test_bus_wiped_in_the_middle_of_a_phase(
+async def test_execution_completes_after_bus_is_wiped_mid_phase(
     start: Start, workflows: Path, tmp_path: Path, secured: bool
 ) -> None:
     spec = f"{workflows / 'gated.py'}:gated"

@@ -151,7 +151,7 @@ async def test_two_aggregators_deliver_once_and_again_after_a_reorg(scene: Scene
     assert len(await scene.delivered(execution)) == 1
 
 
-async def test_a_consumer_that_reverts_holds_nothing_up_and_is_served_once_it_is_mended(scene: Scene) -> None:
+async def test_reverting_consumer_blocks_no_execution_and_receives_result_once_fixed(scene: Scene) -> None:
     guard = await scene.guard(scene.play.chain.machine.call("pause"))
     execution = await scene.executed()
 
@@ -203,7 +203,7 @@ async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: 
     assert took_s < usual_pause_s / 2
 
 
-async def test_an_aggregator_that_is_killed_between_certificate_and_delivery_delivers_once_when_it_is_back(
+async def test_aggregator_killed_before_delivery_delivers_once_after_restart(
     scene: Scene,
 ) -> None:
     guard = await scene.guard(scene.play.chain.machine.call("grantRole", PAUSER, str(OPERATOR)))

@@ -7,6 +7,6 @@ FLOOD_S = 8.0
 
 
 @pytest.mark.timeout(400)
-async def test_one_member_that_floods_the_bus_holds_up_nobody_and_is_named() -> None:
+async def test_member_flooding_the_bus_is_identified_and_blocks_no_other_node() -> None:
     said: list[str] = []
     assert await flooded(FLOOD_S, said.append) == [], "\n".join(said)

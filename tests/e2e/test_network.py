@@ -122,9 +122,7 @@ async def test_a_plain_task_is_answered_to_the_mailbox(play: LocalNetworkDriver)
     await play.until("the task's result", verified)
 
 
-async def test_an_agent_stopped_in_the_middle_of_a_handler_still_attests(
-    play: LocalNetworkDriver, closed: list[Path]
-) -> None:
+async def test_agent_stopped_mid_handler_still_attests(play: LocalNetworkDriver, closed: list[Path]) -> None:
     leaving = play.network.agents[0]
     execution = await play.execute(SINGLE, b"last words")
     for gate in closed[1:]:
@@ -147,7 +145,9 @@ async def test_an_agent_stopped_in_the_middle_of_a_handler_still_attests(
     await leaving.process.start()
 
 
-async def test_every_process_killed_and_restarted(play: LocalNetworkDriver, closed: list[Path]) -> None:
+async def test_restarting_every_node_causes_no_double_signing(
+    play: LocalNetworkDriver, closed: list[Path]
+) -> None:
     execution = await play.execute(SINGLE, b"everybody")
     closed[1].touch()
     await play.until_signed(execution, 0, 1)

@@ -49,7 +49,7 @@ BURST = int(os.environ.get("BURST", "50"))
 
 
 @pytest.mark.timeout(2 * SECONDS + 600 * PATIENCE)
-async def test_each_occurrence_is_started_once_while_aggregators_die_and_blocks_are_replaced() -> None:
+async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs() -> None:
     """Three schedules and a source of events; how many occurrences there were is printed (`pytest -s`)."""
     pace = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, MOVED)),), aggregators=2, pace=pace)
@@ -167,7 +167,7 @@ async def log_in_bursts(sender: TransactionSender, emitter: Address) -> None:
         await asyncio.sleep(draw.uniform(0, 12) * PAUSE)
 
 
-async def test_each_event_starts_one_execution_and_a_false_one_is_not_worked() -> None:
+async def test_each_event_starts_one_execution_and_a_forged_event_is_refused() -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (MOVED,)),), aggregators=2, pace={"turn_s": 1.0})
     async with start_local(plan) as network:
         config = load_network(network.network_file)

@@ -134,7 +134,7 @@ async def test_an_early_start_is_replaced_and_the_handler_reads_the_state_after_
         assert await on.results() == [5 * ETHER]
 
 
-async def test_a_third_party_s_result_starts_nothing_through_after_and_a_trusted_starter_s_does() -> None:
+async def test_after_trigger_ignores_third_party_results_and_accepts_trusted_starters() -> None:
     async with scene(ORACLE, DESK) as on:
         config, creator = load_network(on.play.network.network_file), on.play.admin.address
         await start_declared_schedules(config, load_workflow(DESK), "10")
@@ -164,7 +164,7 @@ async def test_a_third_party_s_result_starts_nothing_through_after_and_a_trusted
 
 
 @pytest.mark.soak
-async def test_an_event_that_was_started_too_early_is_acted_on_and_an_old_one_is_not() -> None:
+async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() -> None:
     async with scene(SHORT) as on:
         receipt = await on.me.send(CallContract(on.emitter, numbers(7)))
         waits = await on.waiting(on.me)
@@ -194,7 +194,7 @@ async def test_an_event_that_was_started_too_early_is_acted_on_and_an_old_one_is
 
 @pytest.mark.soak
 @pytest.mark.parametrize("is_released", [False, True], ids=["the present contract", "the released contract"])
-async def test_a_hundred_thousand_empty_schedules_stop_none(
+async def test_100_000_empty_schedules_do_not_block_funded_schedules(
     is_released: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if is_released:
@@ -218,7 +218,7 @@ async def test_a_hundred_thousand_empty_schedules_stop_none(
 
 
 @pytest.mark.soak
-async def test_a_stranger_s_schedule_that_never_pays_costs_an_aggregator_a_few_starts(
+async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     deploy_released_schedules(monkeypatch)

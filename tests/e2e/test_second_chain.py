@@ -151,7 +151,7 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
     assert await two_chains.rounds() == 2, "each once"
 
 
-async def test_a_released_contract_gets_a_finalized_result_after_all_agents_were_away(
+async def test_released_contract_receives_finalized_result_after_outage_of_all_agents(
     two_chains: TwoChains,
 ) -> None:
     play, remote, network = two_chains.play, two_chains.remote, two_chains.play.network
@@ -220,7 +220,9 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
     await two_chains.until(555)
 
 
-async def test_what_the_first_chain_does_not_hold_has_no_effect_on_the_second(two_chains: TwoChains) -> None:
+async def test_result_missing_from_source_chain_is_not_delivered_to_destination_chain(
+    two_chains: TwoChains,
+) -> None:
     play, chain = two_chains.play, two_chains.play.chain
     # Somebody asks for a report of a phase that is still open, with a result of their choice.
     stopped = [node.process for node in play.network.aggregators]
@@ -255,7 +257,7 @@ async def test_what_the_first_chain_does_not_hold_has_no_effect_on_the_second(tw
     assert await two_chains.rounds() == 2, "nobody has heard of 1,400"
 
 
-async def test_anybody_brings_a_result_for_which_aggregators_cannot_pay(two_chains: TwoChains) -> None:
+async def test_any_account_can_relay_a_report_when_aggregators_have_no_funds(two_chains: TwoChains) -> None:
     network = two_chains.play.network
     for one in network.aggregators:
         await two_chains.second.anvil.fund(one.account.address, 0)

@@ -233,7 +233,7 @@ async def fail_to_start(cast: Cast) -> None:
 
 
 @pytest.mark.timeout(240)
-async def test_no_key_and_no_password_is_seen_outside_its_own_file_whatever_goes_wrong(
+async def test_keys_and_passwords_do_not_leak_during_failures(
     start: Start, workflows: Path, core_dumps: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.chdir(tmp_path)  # where cores would be

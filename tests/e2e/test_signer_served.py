@@ -37,7 +37,7 @@ async def signer_of(play: LocalNetworkDriver, number: int) -> AsyncIterator[Node
         await signer.kill()
 
 
-async def test_a_signer_that_is_killed_while_it_is_needed_signs_once_and_the_phase_ends(
+async def test_signer_killed_mid_phase_signs_once_and_the_phase_completes(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:
     spec = f"{workflows / 'single.py'}:single"

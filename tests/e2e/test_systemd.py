@@ -80,7 +80,7 @@ async def test_a_service_that_no_restart_would_mend_stays_down(machine: Machine)
     assert "agent.yaml" in machine.log()
 
 
-async def test_agent_signer_and_aggregator_work_under_systemd_and_come_back_when_killed(
+async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_killed(
     machine: Machine, start: Start, workflows: Path
 ) -> None:
     spec = f"{workflows / 'single.py'}:single"

@@ -104,7 +104,7 @@ async def scene(*names):
             yield Scene(network, config, chain, bus)
 
 
-async def test_certificates_in_a_request_get_no_invented_event_signed_and_block_no_phase():
+async def test_forged_requests_get_no_fake_event_signed_and_block_no_phase():
     async with scene("moved", "prices") as at:
         await at.register("moved")
         prices, token = await at.register("prices"), Address(b"\x70" * 20)
@@ -132,7 +132,7 @@ async def test_certificates_in_a_request_get_no_invented_event_signed_and_block_
         assert await at.results(1) == [500_100]
 
 
-async def test_a_third_partys_execution_does_not_become_the_creators_through_after():
+async def test_after_trigger_does_not_give_third_party_execution_the_creators_authority():
     async with scene("oracle", "desk", "ledger") as at:
         oracle = await at.register("oracle")
         for name in ("desk", "ledger"):

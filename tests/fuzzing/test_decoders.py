@@ -17,7 +17,7 @@ FINDINGS = Path(__file__).parents[2] / "fuzz-findings"
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("name", TARGETS)
-def test_whatever_it_is_given_it_keeps_its_promises(name: str) -> None:
+def test_fuzzed_input_violates_no_decoder_invariant(name: str) -> None:
     try:
         tally = fuzz(TARGETS[name], seed=0, cpu_s=CPU_S)
     except Finding as finding:

@@ -63,14 +63,14 @@ async def refused(network: MemoryNetwork, execution: ExecutionId) -> None:
 
 
 @pytest.mark.parametrize("data", [b"", encode_result_log_data(LONG)], ids=["short", "long"])
-async def test_nobody_works_for_a_result_that_there_is_not(data: bytes) -> None:
+async def test_agents_refuse_an_event_for_a_nonexistent_result(data: bytes) -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
         told = StartingEvent(event.emitter, b"\x05" * 32, 0, event.topics, data)
         await refused(network, await network.execute(encode_event_payload(told)))
 
 
-async def test_nobody_works_for_a_long_result_with_other_data_or_of_another_contract() -> None:
+async def test_agents_refuse_a_long_result_with_altered_data_or_emitter() -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
         network.ledger.log(event.emitter, event.topics, encode_result_log_data(LONG))

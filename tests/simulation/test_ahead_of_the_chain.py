@@ -84,7 +84,7 @@ def test_one_block_takes_all_phases_and_the_consumer_acts_in_it() -> None:
     )
 
 
-def test_a_new_stake_table_in_between_costs_a_block_and_no_attempt() -> None:
+def test_table_update_during_speculation_costs_a_block_but_no_attempt() -> None:
     async def post(network: SimulatedNetwork) -> None:
         for operator_set, tables in list(network.ledger.newest.state.tables.items()):
             network.ledger.publish_table(operator_set, tables[-1].operators)

@@ -60,7 +60,7 @@ def approval(network: MemoryNetwork, execution: ExecutionId, secret: bytes) -> b
     return sign_digest(secret, approval_digest(slot))
 
 
-async def test_who_has_approved_and_who_has_not_is_seen(network: MemoryNetwork) -> None:
+async def test_status_shows_received_and_missing_approvals(network: MemoryNetwork) -> None:
     execution = await waiting(network)
     url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
 

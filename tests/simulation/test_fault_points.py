@@ -54,7 +54,7 @@ def test_a_node_that_dies_at_this_kind_of_step_loses_nothing(node: str, step: Cr
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", WORKFLOWS, ids=WORKFLOWS.get)
 @each_stop
-def test_a_node_that_dies_at_any_passage_loses_nothing(seed: int, node: str, step: CrashPoint) -> None:
+def test_node_crash_at_any_fault_point_loses_no_work(seed: int, node: str, step: CrashPoint) -> None:
     for passage in range(passages(seed)[node, step]):
         survives_a_death(seed, FaultPoint(node, step, passage))
 

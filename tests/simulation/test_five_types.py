@@ -156,7 +156,7 @@ async def test_a_tick_without_a_quorum_is_in_the_series_as_missed() -> None:
         assert list(series.values.values()) == [1, 3, 4]
 
 
-async def test_a_series_goes_on_at_the_right_tick_when_its_aggregator_is_lost_with_everything() -> None:
+async def test_series_resumes_at_the_right_tick_after_aggregator_loses_its_state() -> None:
     workflow = oracle()
     async with memory_network(workflow, aggregators=2) as network:
         execution = await network.execute()

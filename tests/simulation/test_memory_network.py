@@ -107,7 +107,7 @@ async def completes_without_the_start_of(phase: Phase[int], monkeypatch: pytest.
     assert left_out
 
 
-async def test_events_that_an_endpoint_leaves_out_are_read_again_once_the_contract_contradicts(
+async def test_events_omitted_by_an_endpoint_are_reread_when_contract_state_disagrees(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watcher, "REREAD_BLOCKS", 10_000)
@@ -117,7 +117,7 @@ async def test_events_that_an_endpoint_leaves_out_are_read_again_once_the_contra
     await completes_without_the_start_of(total, monkeypatch)
 
 
-async def test_an_execution_whose_start_an_endpoint_leaves_out_is_worked_some_blocks_later(
+async def test_execution_whose_start_event_is_omitted_completes_some_blocks_later(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """No event and no refusal would ever contradict: nobody knows of it."""
@@ -125,7 +125,7 @@ async def test_an_execution_whose_start_an_endpoint_leaves_out_is_worked_some_bl
 
 
 @pytest.mark.parametrize("seed", range(6))
-async def test_a_bus_that_drops_repeats_and_delays_costs_time_only(seed: int) -> None:
+async def test_executions_complete_despite_dropped_duplicated_and_delayed_messages(seed: int) -> None:
     faults = Faults(drop=0.3, duplicate=0.2, delay=0.3, max_delay_s=0.3)
     async with memory_network(HONEST, faults=faults, seed=seed) as network:
         executions = [await network.execute(b"%d" % number) for number in range(3)]

@@ -22,7 +22,7 @@ def plan(*kinds: FaultKind) -> Plan:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_nobody_gains_at_others_cost(seed: int) -> None:
+def test_economic_attacks_violate_no_invariant(seed: int) -> None:
     outcome = simulate(Plan(4, 2, 4, OPPONENTS), seed)
     assert outcome.ok, outcome.violations
     assert {one.kind for one in outcome.faults} & ECONOMIC_ATTACKS

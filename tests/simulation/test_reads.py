@@ -55,7 +55,7 @@ async def test_operators_agree_on_what_they_read() -> None:
         assert block == view.started_block
 
 
-async def test_whoever_waited_reads_as_of_the_moment_for_which_it_waited() -> None:
+async def test_conditional_phase_reads_at_the_block_that_met_its_condition() -> None:
     """Operators look at different moments, and the attempt began long before."""
     workflow = Workflow("patient")
     settings: Any = {"operator_set": 1, "threshold": "66.67%", "timeout": 5_000}
@@ -107,7 +107,7 @@ async def test_a_handler_alone_reads_what_its_test_plays() -> None:
         _ = context_for(holdings).chain
 
 
-async def test_after_a_reorg_everybody_reads_as_of_the_new_block() -> None:
+async def test_operators_read_at_the_new_start_block_after_a_reorg() -> None:
     workflow, at_work, may_read = Workflow("reorganised"), [], asyncio.Event()
 
     @workflow.immediate(operator_set=1, threshold="100%", timeout=600)

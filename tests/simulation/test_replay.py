@@ -54,7 +54,7 @@ def found(one: ReplayedAttempt, what: str) -> ReplayFinding:
     return next(finding for finding in one.findings if finding.what == what)
 
 
-async def test_all_five_types_replay_to_the_bit() -> None:
+async def test_all_five_phase_types_replay_exactly() -> None:
     async with memory_network(oracle(), WEIGHTS) as network:
         execution = await network.execute(b"ETH/USD")
         await pass_hour(network, execution)

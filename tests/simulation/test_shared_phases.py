@@ -88,7 +88,7 @@ def without_the_first_aggregator() -> dict[Phase, int]:
     return took
 
 
-def test_a_lost_aggregator_s_phases_complete_as_soon_as_if_both_had_worked_them(
+def test_failover_is_as_fast_as_both_aggregators_running_every_phase(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     shared = without_the_first_aggregator()

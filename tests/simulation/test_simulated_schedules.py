@@ -17,7 +17,7 @@ BURST = 8
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_no_phase_is_later_because_of_schedules(seed: int) -> None:
+def test_schedules_delay_no_phase(seed: int) -> None:
     """In each workflow."""
 
     def ends(faults: frozenset[FaultKind]) -> list[int]:

@@ -71,7 +71,7 @@ def plan_of(seed: int) -> Plan:
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
-def test_every_promise_is_kept_under_every_fault(first: int) -> None:
+def test_invariants_hold_under_every_fault(first: int) -> None:
     for seed in range(first, first + CHUNK):
         outcome = simulate(plan_of(seed), seed)
         assert outcome.ok, f"{outcome.violations}\nAgain: {replay_command(outcome)}"
@@ -87,7 +87,7 @@ def test_without_faults_nothing_is_sent_twice_and_everything_completes() -> None
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_no_phase_is_later_because_a_consumer_refuses_or_is_not_there(seed: int) -> None:
+def test_reverting_or_missing_consumer_delays_no_phase(seed: int) -> None:
     """In each workflow whose phases wait for no delivery."""
 
     def ends(change: Callable[[Consumers], None]) -> list[int]:
@@ -118,7 +118,7 @@ def test_no_phase_is_later_because_a_consumer_refuses_or_is_not_there(seed: int)
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_two_aggregators_of_which_one_is_killed_again_and_again_hardly_ever_pay_twice() -> None:
+def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions() -> None:
     tally = CampaignTotals()
     for seed in range(12):
         tally.add(

@@ -36,7 +36,7 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(network, "AGGREGATOR_TIMING", {})
 
 
-def test_of_two_aggregators_one_pays_where_blocks_are_slow_and_the_pool_is_not_shown(
+def test_aggregators_send_no_duplicates_with_slow_blocks_and_a_hidden_mempool(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     estimate = MemoryChain.estimate_gas

@@ -82,7 +82,7 @@ async def old_chain() -> AsyncIterator[OldChain]:
 
 
 @pytest.mark.parametrize("most_blocks", [10_000, 10])
-def test_a_new_phase_is_worked_at_once_and_then_all_that_was_open_before(most_blocks: int) -> None:
+def test_aggregator_handles_a_new_phase_first_and_then_older_open_phases(most_blocks: int) -> None:
     async def main() -> None:
         async with old_chain() as old:
             endpoint = CountingChain(old.ledger, max_block_range=most_blocks, latency_s=LATENCY_S)

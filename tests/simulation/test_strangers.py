@@ -28,7 +28,7 @@ async def echo(ctx: Context) -> bytes:
     return ctx.payload
 
 
-async def test_a_flood_of_free_executions_is_paid_for_up_to_the_limit_and_the_creators_go_on(
+async def test_unsponsored_execution_flood_stops_at_budget_and_creators_are_still_served(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     run = node.run

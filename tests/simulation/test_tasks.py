@@ -87,7 +87,7 @@ async def test_an_answer_that_a_reorg_removes_is_given_again_and_is_the_same() -
         assert (second.status, second.result) == (TaskStatus.VERIFIED, first.result)
 
 
-async def test_a_lost_aggregator_s_tasks_are_finished_by_another_one() -> None:
+async def test_tasks_of_a_failed_aggregator_are_finished_by_another_aggregator() -> None:
     async with memory_network(mixed(), aggregators=2, tasks=True) as network:
         network.aggregators[0].cancel()
         tasks = [network.create_task(b"%d" % number) for number in range(6)]

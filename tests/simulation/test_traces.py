@@ -65,7 +65,7 @@ async def test_an_execution_is_one_trace_from_its_events_to_its_receipts() -> No
         } == {0, 1}
 
 
-async def test_neither_payload_nor_result_is_told() -> None:
+async def test_traces_contain_neither_payload_nor_result() -> None:
     async with collecting() as collector:
         async with memory_network(PRICE, collector=collector.url) as network:
             await ran(network)
@@ -98,7 +98,7 @@ async def test_waiting_for_a_condition_is_told_once_however_often_it_is_looked_a
         assert not waiting.failed, "it is nobody's fault"
 
 
-async def test_a_network_works_on_while_its_collector_is_away_and_each_node_says_so_once() -> None:
+async def test_collector_outage_blocks_no_execution_and_each_node_warns_once() -> None:
     with capture_logs() as logs:
 
         def warnings() -> list[str]:

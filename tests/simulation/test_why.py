@@ -44,7 +44,7 @@ async def test_each_operator_s_own_reason_is_named_while_the_phase_is_open_and_a
         assert reasons(await stage.why(execution)) == expected
 
 
-async def test_what_keeps_a_whole_phase_from_its_result_is_named_and_before_that_nothing_false() -> None:
+async def test_diagnosis_names_the_cause_of_a_stuck_phase_and_never_a_wrong_cause() -> None:
     async with memory_network(QUIET) as network:
         stage = Stage(network)
         await stage.until_up()
@@ -58,7 +58,7 @@ async def test_what_keeps_a_whole_phase_from_its_result_is_named_and_before_that
     assert named == {story.what: story.cause for story in STORIES}
 
 
-async def test_of_a_series_the_missed_ticks_are_named_with_who_was_missing_in_which_and_nobody_else() -> None:
+async def test_diagnosis_lists_missed_ticks_and_exactly_their_absent_operators() -> None:
     async with memory_network(QUIET) as network:
         stage = Stage(network)
         await stage.until_up()

@@ -66,7 +66,7 @@ def test_right_clocks_miss_nothing() -> None:
 
 @pytest.mark.parametrize("ahead_s", [-5.0, 5.0, 3_600.0])
 @pytest.mark.parametrize(("wrong", "aggregators"), [("agent 0", 1), ("aggregator 0", 2), ("aggregator 0", 1)])
-def test_one_wrong_clock_costs_no_tick(ahead_s: float, wrong: str, aggregators: int) -> None:
+def test_one_skewed_clock_causes_no_missed_tick(ahead_s: float, wrong: str, aggregators: int) -> None:
     assert series_with({wrong: ahead_s}, aggregators).missed == ()
 
 

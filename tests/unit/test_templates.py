@@ -15,7 +15,7 @@ from hourglass.workflow.identifiers import Address
 
 
 @pytest.mark.parametrize("template", templates())
-def test_a_project_is_complete(template: str, tmp_path: Path) -> None:
+def test_generated_project_passes_its_tests_and_lint(template: str, tmp_path: Path) -> None:
     folder = tmp_path / "my-service"
     write_project(folder, template)
     files = [path for path in folder.rglob("*") if path.is_file()]

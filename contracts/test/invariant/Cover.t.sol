@@ -219,7 +219,7 @@ contract CoverInvariant is Test {
         vm.assertEq(market.purchaseCount(), 2, "renewed");
     }
 
-    function invariant_itHoldsWhatItOwesAndWhatItCovers() external view {
+    function invariant_balanceMatchesDebtsAndInsuranceCollateral() external view {
         ExecutionCover cover = market.cover();
         uint256 sum = 0;
         for (uint256 i = 0; i < 3; ++i) {
@@ -246,7 +246,7 @@ contract CoverInvariant is Test {
         vm.assertEq(locked, 0, "what is locked covers something");
     }
 
-    function invariant_nobodyGetsMoreThanPaidInButByPremiumsAndFailures() external view {
+    function invariant_payoutsNeverExceedDepositsPlusPremiumsAndClaims() external view {
         for (uint256 i = 0; i < 3; ++i) {
             address account = market.actor(i);
             uint256 most = market.paidIn(account) + market.earned(account);

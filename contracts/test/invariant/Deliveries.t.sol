@@ -113,7 +113,7 @@ contract OwnResultsInvariant is Test {
         (excluded[0].selectors[0], excluded[0].selectors[1]) = (Crowd.comeBack.selector, Crowd.acted.selector);
     }
 
-    function invariant_eachEffectIsTheCreatorsInOrderAndOnce() external view {
+    function invariant_deliveriesAreAuthorizedOrderedAndUnique() external view {
         vm.assertEq(bytes(crowd.fault()), "", "each effect");
     }
 }

@@ -20,7 +20,7 @@ contract ExecutionsInvariant is Test {
 
     /// @dev Of every execution, at every moment: statuses, attempts, deadlines, inputs and results are the model's, and
     ///      while it runs, something is open.
-    function invariant_everyExecutionIsAsModelled_andNoneIsStuck() external view {
+    function invariant_executionsMatchModelAndNeverGetStuck() external view {
         for (uint256 i = 0; i < anybody.executionCount(); ++i) {
             anybody.assertAsModelled(anybody.executions(i));
             anybody.assertAlive(anybody.executions(i));

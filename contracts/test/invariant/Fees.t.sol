@@ -61,7 +61,7 @@ contract FeesInvariant is Vaults {
     /// @dev To the unit, and for every token: the vault holds what it owes, which is what came in less what went out;
     ///      and escrows, pools and credits are what the other books say, one by one and in sum.
     /// forge-config: default.invariant.depth = 96
-    function invariant_theVaultHoldsWhatItOwesToEachAccount() external view {
+    function invariant_vaultBalanceCoversEveryAccountsCredit() external view {
         for (uint256 i = 0; i < everybody.TOKENS(); ++i) {
             address token = everybody.tokens(i);
             _checkBalance(token);

@@ -126,7 +126,7 @@ contract ReportsInvariant is Test {
     }
 
     /// @dev Each effect is also judged as it comes about.
-    function invariant_nothingTakesEffectElsewhereThatHomeDoesNotHold() external view {
+    function invariant_destinationChainDeliversOnlySourceChainResults() external view {
         vm.assertEq(liar.consumer().count(), liar.actedCount(), "effects");
     }
 

@@ -234,7 +234,7 @@ contract SchedulesInvariant is Scheduling {
     }
 
     /// @dev One execution at a time, and none after one with a result.
-    function invariant_eachEventIsActedOnOnce() external view {
+    function invariant_eachEventHasAtMostOneRunningOrSuccessfulExecution() external view {
         for (uint32 which = 0; which < starters.EVENTS(); ++which) {
             bytes32[] memory executions = starters.executionsFor(which);
             uint256 counting = 0;

@@ -61,7 +61,7 @@ contract AdministrationTest is Machines {
         vm.assertEq(bytes(machine.version()), "0.6.0", "version");
     }
 
-    function test_initialize_isForProxiesAndOnce() external {
+    function test_initialize_revertsOnSecondCallAndOnImplementation() external {
         vm.expectRevert(Initializable.InvalidInitialization.selector);
         machine.initialize(address(this), address(table), AVS, _aggregators(1));
         IWorkflowStateMachine bare = IWorkflowStateMachine(implementation());
@@ -87,7 +87,7 @@ contract AdministrationTest is Machines {
 
     // ── setEcdsaVerifier ─────────────────────────────────────────────────────────────────────────────
 
-    function test_setEcdsaVerifier_isForTheAdminAndOnce() external {
+    function test_setEcdsaVerifier_revertsForNonAdminAndOnSecondCall() external {
         address second = address(new ScriptedEcdsaVerifier(1));
         vm.assertEq(machine.ecdsaVerifier(), address(0), "none");
         _expectMissing(ADMIN);
@@ -103,7 +103,7 @@ contract AdministrationTest is Machines {
     }
 
     /// @dev The address stays, so a slip must not become it: nobody, the other verifier, somebody who answers anything.
-    function test_setEcdsaVerifier_refusesWhatIsNone() external {
+    function test_setEcdsaVerifier_revertsForNonVerifierAddress() external {
         address[4] memory others = [address(0), stranger, address(table), address(new AnswersAnything())];
         for (uint256 i = 0; i < others.length; ++i) {
             vm.expectRevert(abi.encodeWithSelector(Errors.NotAnEcdsaVerifier.selector, others[i]));
@@ -174,7 +174,7 @@ contract AdministrationTest is Machines {
 
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
 
-    function test_storage_standsWhereErc7201SaysItDoes() external pure {
+    function test_storage_locationMatchesErc7201Formula() external pure {
         bytes32 location = keccak256(abi.encode(uint256(keccak256("hourglass.storage.WorkflowStateMachine")) - 1))
             & ~bytes32(uint256(0xff));
         vm.assertEq(location, STORAGE_LOCATION, "namespace");

@@ -121,7 +121,7 @@ contract Bn254EndTest is EcdsaOperators {
     }
 
     /// @dev Whoever paid for it gets the rest back: an execution that can't go on ends by its deadlines.
-    function test_deadlinesGoOn() external {
+    function test_phasesStillTimeOut() external {
         bytes32 executionId = started(two());
         machine.setBn254End(LAST);
         vm.warp(START + TIMEOUT + 1);

@@ -201,7 +201,7 @@ contract ConsumersTest is Flows {
         machine.executeWorkflow(workflowId, "");
     }
 
-    function test_aLaterNoNeverCancelsAnAlarm() external {
+    function test_laterFalseResultDoesNotCancelEarlierAlarm() external {
         bytes memory call = abi.encodeCall(this.raiseAlarm, ());
         bytes memory arguments = abi.encode(deliveries, address(this), NAME, address(this), call, address(this));
         string[2] memory guards = ["FixedCall", "RemoteFixedCall"];

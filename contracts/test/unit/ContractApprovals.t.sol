@@ -91,7 +91,7 @@ contract ContractApprovalsTest is Conditions {
         vm.assertTrue(!_holds(address(4), 1, several(abi.encode(address(4), VALID), 1), 100_000), "a precompile");
     }
 
-    function test_aContractCostsAtMostItsGas() external view {
+    function test_contractApprovalCheckStaysWithinGasCap() external view {
         string[2] memory modes = ["burn", "flood"];
         for (uint256 i = 0; i < modes.length; ++i) {
             uint256 before = gasleft();
@@ -104,7 +104,7 @@ contract ContractApprovalsTest is Conditions {
         return _holds(HIGH, 1, several(approval, 1), gas);
     }
 
-    function testFuzz_theGasLimitCannotChangeTheAnswer(uint256 gas) external view {
+    function testFuzz_callerGasLimitCannotChangeApprovalOutcome(uint256 gas) external view {
         try this.judge(abi.encode(LOW, bytes("full gas")), bound(gas, 480_000, 600_000)) returns (bool holds) {
             vm.assertTrue(holds, "the account got all of its gas");
         } catch (bytes memory reason) {

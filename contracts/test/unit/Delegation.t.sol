@@ -29,7 +29,7 @@ contract DelegationTest is Flows {
     }
 
     /// @dev Nobody has a role in it, nobody can get one, and it keeps no ether.
-    function test_aRegistryOfItsOwnDoesNothing() external {
+    function test_directCallsToRegistryImplementationRevert() external {
         IWorkflowRegistry registry = IWorkflowRegistry(machine.registry());
         address[] memory aggregators = new address[](1);
         aggregators[0] = address(this);
@@ -57,7 +57,7 @@ contract DelegationTest is Flows {
         vm.assertTrue(!success, "no ether");
     }
 
-    function test_anImplementationOfItsOwnDoesNothing() external {
+    function test_directCallsToStateMachineImplementationRevert() external {
         IWorkflowExecutions bare = IWorkflowExecutions(implementation());
         vm.expectRevert(abi.encodeWithSelector(Errors.UnknownWorkflow.selector, bytes32("?")));
         bare.executeWorkflow("?", "");

@@ -103,7 +103,7 @@ contract EcdsaOperatorTableTest is EcdsaOperators {
         _refuses(EcdsaErrors.SignersNotOrdered.selector, ecdsaCertificate(PINNED, MESSAGE, secrets));
     }
 
-    function testFuzz_refusesToCountAnybodyTwice(uint256 mask, uint256 which) external {
+    function testFuzz_duplicateSignerReverts(uint256 mask, uint256 which) external {
         mask = bound(mask, 1, 2 ** MOST - 1);
         uint256[] memory secrets = inOrder(mask);
         which = bound(which, 0, secrets.length - 1);
@@ -115,7 +115,7 @@ contract EcdsaOperatorTableTest is EcdsaOperators {
     }
 
     /// @dev The other signature that everybody can make of one: it would recover to the same signer.
-    function testFuzz_refusesTheMirroredSignature(uint256 index) external {
+    function testFuzz_malleableHighSSignatureReverts(uint256 index) external {
         uint256 secret = secretAt(bound(index, 0, MOST - 1));
         (uint8 v, bytes32 r, bytes32 s) = vm.sign(secret, ecdsaTable.calculateCertificateDigest(PINNED, MESSAGE));
         bytes memory mirrored = abi.encodePacked(r, bytes32(ORDER - uint256(s)), uint8(v == 27 ? 28 : 27));
@@ -142,7 +142,7 @@ contract EcdsaOperatorTableTest is EcdsaOperators {
         _refuses(EcdsaErrors.InvalidSignatureLength.selector, cert);
     }
 
-    function testFuzz_refusesAForeignSignerAmongMembers(uint256 mask, uint256 secret) external {
+    function testFuzz_nonMemberSignerReverts(uint256 mask, uint256 secret) external {
         mask = bound(mask, 1, 2 ** MOST - 1);
         secret = bound(secret, 1, ORDER - 1);
         uint256[] memory secrets = inOrder(mask);

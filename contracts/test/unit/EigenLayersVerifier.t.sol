@@ -62,7 +62,7 @@ contract EigenLayersVerifierTest is Machines {
         assertExecution(executionId, Types.ExecutionStatus.COMPLETED);
     }
 
-    function test_aDisabledRootTakesNoResult_andTheNextAttemptsTableDoes() external {
+    function test_disabledRootRejectsResult_andRetryWithNewTableCompletes() external {
         Types.PhaseOptions[] memory options = new Types.PhaseOptions[](1);
         options[0].maxAttempts = 2;
         bytes32 workflowId =

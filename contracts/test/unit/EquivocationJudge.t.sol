@@ -254,7 +254,7 @@ contract EquivocationJudgeTest is EcdsaOperators {
     }
 
     /// @dev The registrar knows all of an operator's keys. What one of them signs for another AVS, its software decides.
-    function test_theOperatorsKeyOfAnotherSetProvesNothing() external {
+    function test_keyFromAnotherOperatorSetIsRejectedAsEvidence() external {
         uint256 secret = 33;
         OperatorSet memory elsewhere = OperatorSet(address(0xE), 1);
         uint256[] memory weights = new uint256[](1);
@@ -268,7 +268,7 @@ contract EquivocationJudgeTest is EcdsaOperators {
         refusesAll(abi.encodeWithSelector(Judge.KeyUnknown.selector), slotOf(0), keyDataOf(secret), one, two);
     }
 
-    function test_aKeyThatWasGivenUpProvesNothing() external {
+    function test_rotatedOrDeregisteredKeyIsRejectedAsEvidence() external {
         IEcdsaOperatorTable.EcdsaOperatorEntry[] memory renewed = rows(5);
         renewed[LIAR].key = keyAt(9);
         vm.warp(START + 1);
@@ -281,7 +281,7 @@ contract EquivocationJudgeTest is EcdsaOperators {
     }
 
     /// @dev What an operator has signed in two slots would be two digests in one, if the state machine could say so.
-    function test_whoeverTakesOverTheStateMachineHasNoHonestOperatorSlashed() external {
+    function test_compromisedStateMachineCannotSlashHonestOperator() external {
         UsurpedMachine usurped = new UsurpedMachine(machine);
         Judge itsJudge = newJudge(address(usurped), judge.keyRegistrar(), address(slasher));
         LyingVerifier liar = new LyingVerifier();
@@ -299,7 +299,7 @@ contract EquivocationJudgeTest is EcdsaOperators {
         }
     }
 
-    function test_aVerifierThatWasNamedLaterIsNotBelieved() external {
+    function test_verifierSetAfterJudgeDeploymentIsNotTrusted() external {
         machine = deployMachine(address(table));
         Judge early = newJudge(address(machine), judge.keyRegistrar(), address(slasher));
         machine.setEcdsaVerifier(address(ecdsaTable));
@@ -369,7 +369,7 @@ contract EquivocationJudgeTest is EcdsaOperators {
     }
 
     /// @dev Whatever an honest operator's one signature is dressed up as.
-    function testFuzz_nothingMadeOfOneSignatureSlashes(
+    function testFuzz_evidenceForgedFromOneSignatureNeverSlashes(
         uint32 timestamp,
         bytes32 inputs,
         bytes32 result,
@@ -478,7 +478,7 @@ contract EquivocationJudgeTest is EcdsaOperators {
     }
 
     /// @dev Equal rounds go to `judge`, different ones to `judgeAcrossRounds`: in any order they are one offence.
-    function testFuzz_oneOffenceIsSlashedOnceWhicheverRoundsProveIt(bool isTick, uint8[4] memory picks) external {
+    function testFuzz_offenceIsSlashedOnceForAnyPairOfRounds(bool isTick, uint8[4] memory picks) external {
         commit();
         uint32[3] memory rounds = isTick ? [uint32(0), 1, 2] : [0, SPECULATIVE, SPECULATIVE + 1];
         uint32 tick = isTick ? 5 : 0;

@@ -108,7 +108,7 @@ contract EventSchedulesTest is Scheduling {
     }
 
     /// @dev Results are told with workflow and phase behind their topics: only schedules that ask for these take that form.
-    function test_oneLogHasOneFormOfItsTopics() external {
+    function test_logWithExtraTopicsReverts() external {
         EventSchedule.Log memory long = transferOf(5, 0);
         bytes32[] memory topics = new bytes32[](6);
         (topics[0], topics[1], topics[2]) = (long.topics[0], long.topics[1], long.topics[2]);
@@ -146,7 +146,7 @@ contract EventSchedulesTest is Scheduling {
 
     // ── Again after a failure ────────────────────────────────────────────────────────────────────────
 
-    function test_anEventThatWasStartedBeforeItHappenedIsStartedAgain() external {
+    function test_failedEarlyStartCanBeRestarted() external {
         bytes32 early = _startAs(stranger, transferOf(5, 0));
         bytes memory refusal = abi.encodeWithSelector(EventSchedule.NothingToRestart.selector, early);
         vm.expectRevert(refusal);
@@ -183,7 +183,7 @@ contract EventSchedulesTest is Scheduling {
         assertExecution(schedule.restart(executionId), Types.ExecutionStatus.RUNNING);
     }
 
-    function test_aThirdPartyCannotRestartLastQuartersEvent() external {
+    function test_thirdPartyCannotRestartAfterRestartWindow() external {
         bytes32 failed = _startAs(stranger, transferOf(1_000, 0));
         vm.warp(START + 90 days);
         vm.expectRevert(abi.encodeWithSelector(EventSchedule.RestartWindowClosed.selector, START + 1 hours));
@@ -323,7 +323,7 @@ contract EventSchedulesTest is Scheduling {
         schedule.start(transferOf(5, 1));
     }
 
-    function test_aStrangersStartCostsTheScheduleNothing() external {
+    function test_thirdPartyStartDoesNotSpendScheduleDeposit() external {
         charging(address(0), FEE);
         money.deal(stranger, 1 ether);
         vm.prank(stranger, stranger);
@@ -341,7 +341,7 @@ contract EventSchedulesTest is Scheduling {
         vm.assertEq(spent, 0, "nothing of the day's limit");
     }
 
-    function test_aStrangerBringsAFeeInATokenByAllowance() external {
+    function test_thirdPartyPaysTokenFeeFromOwnAllowance() external {
         Coin coin = new Coin("fee");
         charging(address(coin), FEE);
         coin.mint(address(schedule), 1 ether);
@@ -356,7 +356,7 @@ contract EventSchedulesTest is Scheduling {
         vm.assertEq(coin.balanceOf(address(schedule)), 1 ether, "the schedule has not");
     }
 
-    function test_theOwnerPaysFromTheDepositWithinTheDaysLimit() external {
+    function test_ownerStartSpendsDepositUpToDailyLimit() external {
         charging(address(0), FEE);
         money.deal(address(schedule), 5 ether);
         for (uint32 i = 0; i < 4; ++i) {

@@ -32,7 +32,7 @@ contract ExecuteWorkflowTest is Machines {
     }
 
     /// @dev A reorg gives an execution's number to another one: it must not get its id, for which operators signed.
-    function test_anIdIsOfItsNumberInitiatorAndPayload() external {
+    function test_executionIdDependsOnNumberInitiatorAndPayload() external {
         bytes32 workflowId = registered(two());
         uint256 before = vm.snapshotState();
         bytes32 first = machine.executeWorkflow(workflowId, "a");
@@ -115,7 +115,7 @@ contract ExecuteWorkflowTest is Machines {
         vm.assertEq(machine.executeWorkflow(first, ""), _predicted(first, 3, address(this), ""), "third");
     }
 
-    function test_pinsTheNewestTable() external {
+    function test_phasePinsLatestOperatorTable() external {
         vm.warp(START + 9);
         table.publishTable(five);
         bytes32 executionId = started(two());
@@ -141,7 +141,7 @@ contract ExecuteWorkflowTest is Machines {
         machine.executeWorkflow(workflowId, new bytes(8_193));
     }
 
-    function test_refusesATableThatGoesStaleBeforeTheDeadline() external {
+    function test_revertsIfTableGoesStaleBeforeDeadline() external {
         bytes32 workflowId = registered(two());
         table.configureOperatorSet(five, TIMEOUT + 10);
         vm.warp(START + 11);

@@ -158,7 +158,7 @@ contract ExecutionCoverTest is Flows {
 
     // ── What is sold ─────────────────────────────────────────────────────────────────────────────────
 
-    function test_coverIsNotSoldForWhatRunsOrHasFailed() external {
+    function test_buyingInsuranceForRunningOrFailedExecutionReverts() external {
         vm.prank(buyer);
         bytes32 executionId = machine.executeWorkflow(workflowId, "");
         for (uint256 i = 0; i < 2; ++i) {
@@ -171,13 +171,13 @@ contract ExecutionCoverTest is Flows {
         cover.settle(executionId);
     }
 
-    function test_duringAPauseNothingIsSold() external {
+    function test_buyingInsuranceWhilePausedReverts() external {
         machine.pause();
         _refused(0.02 ether, 1 ether, "", abi.encodeWithSignature("EnforcedPause()"));
         vm.assertEq(_free(), 5 ether, "nothing locked");
     }
 
-    function test_anotherPayloadIsNotCovered() external {
+    function test_buyingInsuranceForDifferentPayloadReverts() external {
         bytes memory error_ = abi.encodeWithSelector(ExecutionCover.OtherPayload.selector, EMPTY, keccak256("five"));
         _refused(0.02 ether, 1 ether, "five", error_);
         vm.prank(underwriter);
@@ -210,7 +210,7 @@ contract ExecutionCoverTest is Flows {
         _refused(0, 1, "", abi.encodeWithSelector(ExecutionCover.OtherPremium.selector, 1, 0));
     }
 
-    function test_anOutageCostsNoMoreThanWasOfferedUntilTheUnderwriterRenews() external {
+    function test_failureSuspendsOfferUntilUnderwriterRenews() external {
         bytes32 first = _started(2 ether);
         bytes32 second = _started(1 ether);
         _failed(first);
@@ -322,7 +322,7 @@ contract ExecutionCoverTest is Flows {
         vault.setSchedule(prices);
     }
 
-    function test_theBuyerFetchesWhatAReplacedVaultGivesBack() external {
+    function test_buyerCollectsRefundFromReplacedVault() external {
         FeeVault vault = _charging(address(0));
         _refused(0.02 ether, 1 ether, "", abi.encodeWithSignature("FeeNotPaid(uint256,uint256)", 0.1 ether, 0));
         vm.prank(buyer);

@@ -232,7 +232,7 @@ contract ExecutionFeesTest is Flows {
         vm.assertEq(vault.callCount(), count, "not the older one");
     }
 
-    function test_aVaultCannotComeBackIn() external {
+    function test_reentrantCallFromVaultReverts() external {
         bytes32 executionId = started(two());
         bytes32 other = started(two());
         bytes memory certificate = takenCertificate(other, 0, 0, RESULT);

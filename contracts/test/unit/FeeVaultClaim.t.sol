@@ -41,7 +41,7 @@ contract FeeVaultClaimTest is Vaults {
     }
 
     /// @dev What the absent would have got is theirs who came.
-    function test_claim_isAmongThoseWhoSigned() external {
+    function test_claim_splitsPoolAmongSignersOnly() external {
         opened(1);
         machine.complete(EXECUTION, 0, signedBy(7));
         // 5,100,000 over 100 + 110 + 120.
@@ -87,7 +87,7 @@ contract FeeVaultClaimTest is Vaults {
         assertCredit(ETHER, operatorAt(4), 0);
     }
 
-    function test_claim_goesByTheTableOfItsPhase() external {
+    function test_claim_usesTablePinnedByPhase() external {
         VerifierTypes.BN254OperatorInfoWitness memory witness = witnessOf(2);
         settledByAll();
         uint256[] memory more = new uint256[](1);
@@ -131,7 +131,7 @@ contract FeeVaultClaimTest is Vaults {
 
     // ── What is refused ──────────────────────────────────────────────────────────────────────────────
 
-    function test_claim_refusesAShareTwice() external {
+    function test_claim_revertsOnSecondClaim() external {
         settledByAll();
         claimOf(EXECUTION, 0, 1);
         vm.expectRevert(abi.encodeWithSelector(Errors.AlreadyClaimed.selector, 1));
@@ -148,7 +148,7 @@ contract FeeVaultClaimTest is Vaults {
         this.claim(1);
     }
 
-    function test_claim_refusesWhatIsNotInTheTable() external {
+    function test_claim_revertsForInvalidOperatorProof() external {
         settledByAll();
         VerifierTypes.BN254OperatorInfoWitness memory witness = witnessOf(1);
         bytes memory proof = witness.operatorInfoProof;
@@ -265,7 +265,7 @@ contract FeeVaultClaimFromOddTablesTest is Vaults {
     }
 
     /// @dev Weights are anything that fits a word.
-    function testFuzz_claim_dividesByAnyWeight(uint256 signedWeight, uint256 first) external {
+    function testFuzz_claim_splitsPoolForAnyStakeWeight(uint256 signedWeight, uint256 first) external {
         signedWeight = bound(signedWeight, 2, type(uint256).max);
         first = bound(first, 1, signedWeight - 1);
         _settled(signedWeight);
@@ -302,7 +302,7 @@ contract FeeVaultClaimFromOddTablesTest is Vaults {
     }
 
     /// @dev A verifier that lies spoils the pool that it lies about. All other money is out of its reach.
-    function test_claim_aLyingTableTakesNoMoreThanItsPool() external {
+    function test_claim_maliciousTableCannotDrainMoreThanItsPool() external {
         openedAs(keccak256("another"), 2);
         _settled(10);
         _claim(0, named("thief"), 7);

@@ -25,7 +25,7 @@ contract FeeVaultCloseTest is Vaults {
         assertSolvent(ETHER);
     }
 
-    function test_close_leavesCompletedPhasesToWhoeverWorked() external {
+    function test_close_keepsFeesOfCompletedPhasesClaimable() external {
         opened(2);
         machine.complete(EXECUTION, 0, signedBy(EVERYBODY));
         machine.end(EXECUTION);
@@ -35,7 +35,7 @@ contract FeeVaultCloseTest is Vaults {
         assertCredit(ETHER, operatorAt(0), 850_000);
     }
 
-    function test_close_givesBackOnce() external {
+    function test_close_refundsOnlyOnce() external {
         opened(2);
         machine.end(EXECUTION);
         vm.recordLogs();

@@ -121,7 +121,7 @@ contract FeeVaultIntakeTest is Vaults {
         assertSolvent(ETHER);
     }
 
-    function test_open_creditsWhatIsTooMuch() external {
+    function test_open_creditsOverpaymentToPayer() external {
         vault.setSchedule(inEther());
         _execute(3, 3 * PHASE_FEE + 7);
         vm.assertEq(vault.escrowOf(EXECUTION).amount, 3 * PHASE_FEE, "escrow");
@@ -129,7 +129,7 @@ contract FeeVaultIntakeTest is Vaults {
         assertSolvent(ETHER);
     }
 
-    function test_open_refusesTooLittleEther() external {
+    function test_open_revertsOnUnderpayment() external {
         vault.setSchedule(inEther());
         vm.expectRevert(abi.encodeWithSelector(Errors.FeeNotPaid.selector, 3 * PHASE_FEE, 3 * PHASE_FEE - 1));
         _execute(3, 3 * PHASE_FEE - 1);
@@ -156,7 +156,7 @@ contract FeeVaultIntakeTest is Vaults {
     }
 
     /// @dev So an allowance of what was quoted is a limit on what is paid.
-    function test_open_takesNoMoreThanThePayerAllows() external {
+    function test_open_revertsIfFeeExceedsAllowance() external {
         vault.setSchedule(inToken(address(coin)));
         approved(coin, payer, PHASE_FEE);
         Types.FeeSchedule memory dearer = inToken(address(coin));
@@ -170,7 +170,7 @@ contract FeeVaultIntakeTest is Vaults {
         _execute(1, 0);
     }
 
-    function test_open_refusesATokenThatTakesAShare() external {
+    function test_open_revertsForFeeOnTransferToken() external {
         TithingCoin tithing = new TithingCoin();
         vault.setSchedule(inToken(address(tithing)));
         approved(tithing, payer, PHASE_FEE);
@@ -200,7 +200,7 @@ contract FeeVaultIntakeTest is Vaults {
         _execute(1, 0);
     }
 
-    function test_open_letsNoTokenBackIn() external {
+    function test_open_blocksReentrancyFromToken() external {
         CallingCoin calling = new CallingCoin();
         vault.setSchedule(inToken(address(calling)));
         approved(calling, payer, PHASE_FEE + WORKFLOW_FEE);
@@ -234,7 +234,7 @@ contract FeeVaultIntakeTest is Vaults {
         vm.assertEq(vault.escrowOf(EXECUTION).token, address(calling), "token");
     }
 
-    function test_open_asksThePricer() external {
+    function test_open_chargesPriceQuotedByPricer() external {
         ScriptedPricer pricer = new ScriptedPricer();
         Types.FeeSchedule memory fees = inEther();
         fees.pricer = address(pricer);

@@ -126,7 +126,7 @@ contract FeeVaultMachineTest is MachineWithVault {
     }
 
     /// @dev Whoever copies a pending submission and is first gets nothing for it, and nothing breaks.
-    function test_aCopiedCertificateEarnsNothing() external {
+    function test_submitterOfCopiedCertificateEarnsNothing() external {
         bytes32 executionId = executed();
         money.txGasPrice(1 gwei);
         submitAs(named("copier"), executionId, 0, EVERYBODY);
@@ -153,7 +153,7 @@ contract FeeVaultMachineTest is MachineWithVault {
     }
 
     /// @dev A pause stops new work. It keeps nobody from what is theirs.
-    function test_aPauseHoldsNoMoney() external {
+    function test_refundsClaimsAndWithdrawalsWorkWhilePaused() external {
         bytes32 executionId = executed();
         submitAs(aggregator, executionId, 0, EVERYBODY);
         bytes32 late = executed();
@@ -169,7 +169,7 @@ contract FeeVaultMachineTest is MachineWithVault {
         _requireSolvent();
     }
 
-    function test_anExecutionStaysWithTheVaultThatItPaid() external {
+    function test_executionSettlesInOriginalVaultAfterVaultChange() external {
         bytes32 executionId = executed();
         FeeVault next = newVault();
         machine.setFeeVault(address(next));
@@ -246,7 +246,7 @@ contract FeeVaultSubmitterTest is MachineWithVault {
 
     /// @dev The dearest submission, which starts a phase, and the cheapest, which ends everything: each is paid for,
     ///      almost, and none with more than it took.
-    function test_aSubmitterIsPaidForItsGasAndNoMore() external {
+    function test_submitterReimbursementNeverExceedsGasSpent() external {
         uint256 state = vm.snapshotState();
         _checkPaidBack(running, 0, firstCertificate);
         vm.revertToState(state);
@@ -254,7 +254,7 @@ contract FeeVaultSubmitterTest is MachineWithVault {
     }
 
     /// @dev What one transaction costs but once is paid for but once.
-    function test_aBundleOfSubmissionsIsPaidForItsGasAndNoMore() external {
+    function test_batchReimbursementNeverExceedsGasSpent() external {
         _checkPaidBack(address(bundler), address(bundler), bundle, BUNDLED * BOUNTY, 8);
     }
 

@@ -81,7 +81,7 @@ contract FeeVaultScheduleTest is Vaults {
         vault.setSchedule(fees);
     }
 
-    function test_setSchedule_leavesHalfToThoseWhoWork() external {
+    function test_setSchedule_revertsIfProtocolShareExceedsHalf() external {
         Types.FeeSchedule memory fees = inEther();
         fees.protocolBps = 5_000;
         vault.setSchedule(fees);

@@ -72,7 +72,7 @@ contract FeeVaultSettleTest is Vaults {
         _requireGasPaid(ETHER, 220_000, 2);
     }
 
-    function test_settle_paysBackGasUpToTheHighestPrice() external {
+    function test_settle_reimbursesGasUpToMaxGasPrice() external {
         Types.FeeSchedule memory fees = inEther();
         fees.maxGasPrice = 3;
         vault.setSchedule(fees);
@@ -106,7 +106,7 @@ contract FeeVaultSettleTest is Vaults {
         _requireShares(600_000, BOUNTY, 5_100_000);
     }
 
-    function test_settle_paysTheSubmitterNoMoreThanThereIs() external {
+    function test_settle_capsSubmitterPaymentAtRemainingFee() external {
         Types.FeeSchedule memory fees = inEther();
         fees.submitterBounty = 5_400_001;
         vault.setSchedule(fees);
@@ -129,7 +129,7 @@ contract FeeVaultSettleTest is Vaults {
         assertCredit(ETHER, address(0), 0);
     }
 
-    function test_settle_goesByTheScheduleThatTheExecutionBeganUnder() external {
+    function test_settle_usesFeeScheduleFromExecutionStart() external {
         opened(2);
         Types.FeeSchedule memory other = inToken(address(coin));
         other.protocolBps = 5_000;
@@ -177,14 +177,14 @@ contract FeeVaultSettleTest is Vaults {
 
     // ── What is refused ──────────────────────────────────────────────────────────────────────────────
 
-    function test_settle_refusesAPhaseTwice() external {
+    function test_settle_revertsIfPhaseAlreadySettled() external {
         opened(2);
         machine.complete(EXECUTION, 1, signedBy(EVERYBODY));
         vm.expectRevert(abi.encodeWithSelector(Errors.AlreadySettled.selector, EXECUTION, 1));
         machine.complete(EXECUTION, 1, signedBy(EVERYBODY));
     }
 
-    function test_settle_refusesMorePhasesThanWerePaidFor() external {
+    function test_settle_revertsOnceEscrowIsSpent() external {
         opened(2);
         machine.complete(EXECUTION, 5, signedBy(EVERYBODY)); // A fallback in another phase's place.
         machine.complete(EXECUTION, 1, signedBy(EVERYBODY));
@@ -206,7 +206,7 @@ contract FeeVaultSettleTest is Vaults {
     }
 
     /// @dev Whatever a submitter, its gas price and the operators' table bring.
-    function testFuzz_settle_takesWhateverOutsidersControl(Types.Settlement memory settlement, uint256 gasPrice)
+    function testFuzz_settle_succeedsForAnySettlementAndGasPrice(Types.Settlement memory settlement, uint256 gasPrice)
         external
     {
         if (settlement.signedWeight == 0) settlement.signedWeight = 1;
@@ -222,7 +222,7 @@ contract FeeVaultSettleTest is Vaults {
         assertSolvent(ETHER);
     }
 
-    function test_settle_keepsNonSignersOfALargeSetApart() external {
+    function test_settle_recordsNonSignersOfLargeOperatorSet() external {
         opened(1);
         Types.Settlement memory settlement = signedBy(EVERYBODY);
         settlement.nonSignerIndices = new uint32[](5);

@@ -65,7 +65,7 @@ contract FeeVaultSignersTest is EcdsaOperators {
         vm.assertEq(address(vault).balance, vault.totalEscrow(ETHER) + vault.totalUnclaimed(ETHER), "solvent");
     }
 
-    function testFuzz_theSharesOfAnyQuorumAreWithinThePool(uint256 mask) external {
+    function testFuzz_sharesOfAnyQuorumNeverExceedPool(uint256 mask) external {
         mask = bound(mask, 1, EVERYBODY);
         vm.assume(ecdsaStakeOf(mask) * 10_000 >= uint256(TWO_THIRDS) * 600);
         address[] memory signers = _complete(mask);
@@ -81,7 +81,7 @@ contract FeeVaultSignersTest is EcdsaOperators {
         vm.assertTrue(paid <= POOL && paid + KEYS > POOL, "but for what rounding left");
     }
 
-    function test_refusesOtherSigners() external {
+    function test_invalidSignerListReverts() external {
         address[] memory signers = _complete(EVERYBODY - 1);
         bytes memory refusal = abi.encodeWithSelector(Errors.OtherSigners.selector, executionId, 0);
         address[] memory everybody = addressesOf(inOrder(EVERYBODY));
@@ -103,7 +103,7 @@ contract FeeVaultSignersTest is EcdsaOperators {
         vault.claimAsSigner(executionId, 0, 3, signers);
     }
 
-    function test_eachCurveHasItsOwnWayToClaim() external {
+    function test_claimFunctionForWrongCurveReverts() external {
         address[] memory signers = _complete(EVERYBODY);
         VerifierTypes.BN254OperatorInfoWitness memory witness = witnessesFor(uint32(START), 1)[0];
         vm.expectRevert(abi.encodeWithSelector(Errors.OtherCurve.selector, executionId, 0));

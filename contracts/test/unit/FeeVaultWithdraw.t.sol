@@ -93,7 +93,7 @@ contract FeeVaultWithdrawTest is Vaults {
         assertCredit(address(coin), payer, PHASE_FEE);
     }
 
-    function test_withdraw_aReceiverThatRefusesHurtsNobodyButItself() external {
+    function test_withdraw_revertingReceiverDoesNotBlockOtherAccounts() external {
         address refusing = address(new RefusingReceiver());
         _credited(ETHER, refusing);
         vm.expectRevert(abi.encodeWithSelector(Errors.EtherRefused.selector, refusing, PHASE_FEE));
@@ -110,7 +110,7 @@ contract FeeVaultWithdrawTest is Vaults {
         assertSolvent(ETHER);
     }
 
-    function test_withdraw_letsNoReceiverBackIn() external {
+    function test_withdraw_blocksReentrancyFromReceiver() external {
         CallingReceiver receiver = new CallingReceiver();
         _credited(ETHER, address(receiver));
         receiver.callBack(address(vault), abi.encodeCall(vault.withdraw, (ETHER)));
@@ -125,7 +125,7 @@ contract FeeVaultWithdrawTest is Vaults {
     }
 
     /// @dev Settlements and ends must not fail because the machine's caller is being paid.
-    function test_withdraw_aReceiverMayDriveTheMachine() external {
+    function test_withdraw_allowsSettlementFromReceiverCallback() external {
         CallingReceiver receiver = new CallingReceiver();
         _credited(ETHER, address(receiver));
         receiver.callBack(
@@ -138,7 +138,7 @@ contract FeeVaultWithdrawTest is Vaults {
         assertSolvent(ETHER);
     }
 
-    function test_withdraw_letsNoTokenBackIn() external {
+    function test_withdraw_blocksReentrancyFromToken() external {
         CallingCoin calling = new CallingCoin();
         _credited(address(calling), address(calling));
         calling.callBack(address(vault), abi.encodeCall(vault.withdraw, (address(calling))));

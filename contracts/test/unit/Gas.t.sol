@@ -375,7 +375,7 @@ contract TriggerGasTest is Flows {
     uint256 private constant TRANSACTION_LIMIT = 2 ** 24;
 
     /// @dev Whoever works the phases before it decides how long their results are.
-    function test_gas_aTriggerAfterTheLongestResultsFitsIntoATransaction() external {
+    function test_gas_triggerAfterMaxSizeResultsFitsTransactionLimit() external {
         setUpFlows();
         Types.PhaseDefinition[] memory phases = new Types.PhaseDefinition[](64);
         Types.PhaseOptions[] memory options = plain(64);

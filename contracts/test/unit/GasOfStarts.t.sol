@@ -99,7 +99,7 @@ contract GasOfStartsTest is Machines {
         }
     }
 
-    function test_gas_63PhasesOfOneSet() external {
+    function test_gas_resultStarts63PhasesOfOneOperatorSet() external {
         bytes32 executionId = started(_wide(1));
         _strangersJoin(1);
         _submitFirst(executionId, RESULT, "a result, 63 phases of one set");
@@ -111,7 +111,7 @@ contract GasOfStartsTest is Machines {
         _submitFirst(executionId, RESULT, "a result, 63 phases of two sets in turn");
     }
 
-    function test_gas_63PhasesOfAsManySets() external {
+    function test_gas_resultStarts63PhasesOf63OperatorSets() external {
         bytes32 executionId = started(_wide(PHASES));
         _strangersJoin(PHASES);
         _submitFirst(executionId, RESULT, "a result, 63 phases of as many sets");
@@ -223,7 +223,7 @@ contract GasOfStartsTest is Machines {
     // ── Tables that were not weighed ─────────────────────────────────────────────────────────────────
 
     /// @dev The first phases fail at once, as their tables are weighed and hold too little.
-    function test_aPhaseWhoseTableWasNotWeighedTakesNoResultWithoutTheRequiredStake() external {
+    function test_phaseStartedWithoutStakeCheckRejectsResultBelowRequiredStake() external {
         Types.PhaseDefinition[] memory phases = _wide(PHASES);
         Types.PhaseOptions[] memory options = new Types.PhaseOptions[](PHASES);
         for (uint32 i = 0; i < PHASES; ++i) {

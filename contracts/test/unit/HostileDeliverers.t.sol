@@ -86,7 +86,7 @@ contract HostileDeliverersTest is Flows {
 
     // ── Older than the consumer ──────────────────────────────────────────────────────────────────────
 
-    function test_aConsumerActsOnNothingOlderThanItself() external {
+    function test_consumerRejectsExecutionStartedBeforeItsDeployment() external {
         bytes32 old = _certified(YES);
         vm.warp(START + 365 days);
         Pausable target = new Pausable();
@@ -214,7 +214,7 @@ contract StartersEtherTest is MachineWithVault {
         vm.assertEq(reason, abi.encodeWithSelector(ResultConsumer.NotTheCreator.selector, creator, stranger), "reason");
     }
 
-    function test_nobodyButTheCreatorTakesAStartersEther() external {
+    function test_onlyCreatorWithdrawsWorkflowStartersEther() external {
         _refusesStrangers(abi.encodeCall(WorkflowStarter.giveBack, ()));
         _refusesStrangers(abi.encodeCall(WorkflowStarter.setFee, (6 * PHASE_FEE)));
         _start();

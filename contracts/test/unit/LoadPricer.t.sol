@@ -53,7 +53,7 @@ contract LoadPricerTest is Vaults {
     }
 
     /// @dev Whenever, and however often.
-    function testFuzz_whoeverCancelsAtOnceRaisesNoPrice(uint24[8] calldata pauses) external {
+    function testFuzz_immediatelyCancelledExecutionsDoNotRaisePrice(uint24[8] calldata pauses) external {
         uint256 time = begin;
         for (uint256 i = 0; i < pauses.length; ++i) {
             time += pauses[i] % (3 * PERIOD);

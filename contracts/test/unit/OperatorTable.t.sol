@@ -54,7 +54,7 @@ contract OperatorTableTest is Operators {
         }
     }
 
-    function test_registerOperator_refusesARogueKey() external {
+    function test_registerOperator_revertsForRogueKey() external {
         // A key chosen to cancel all others out of the aggregate has no known secret, and so no proof.
         BN254.G1Point memory rogue = BN254.negate(BN254.mul(BN254.generatorG1(), EVERYBODY));
         address operator = operatorAt(NEWCOMER);
@@ -77,7 +77,7 @@ contract OperatorTableTest is Operators {
         table.registerOperator(five, operator, key, proof, _weights(1));
     }
 
-    function test_registerOperator_refusesAKeyThatWasEverRegistered() external {
+    function test_registerOperator_revertsForPreviouslyRegisteredKey() external {
         table.deregisterOperator(five, operatorAt(0));
         bytes memory proof = proofOf(alone, operatorAt(NEWCOMER), 1);
         bytes memory key = keyDataOf(1);

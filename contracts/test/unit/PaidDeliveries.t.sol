@@ -100,14 +100,14 @@ contract PaidDeliveriesTest is Flows {
         vm.assertTrue(more >= 15_000 + dataGas && more <= 21_000 + dataGas, vm.toString(more));
     }
 
-    function test_aHigherPriceThanTheVaultsIsNotPaid() external {
+    function test_reimbursementIsCappedAtVaultsMaxGasPrice() external {
         money.txGasPrice(1_000 * PRICE);
         uint256 spent = _deliver(_owed(RESULT));
         vm.assertTrue(_earned() != 0 && _earned() <= spent * PRICE, "at most the vault's price");
     }
 
     /// @dev Its own transactions cost a block producer the base fee alone, whatever tip they name.
-    function test_aBlockProducerIsPaidASmallTipAtMost() external {
+    function test_reimbursedPriorityFeeIsCapped() external {
         IFeeVaultTypes.FeeSchedule memory schedule;
         schedule.maxGasPrice = 1_000 gwei;
         vault.setSchedule(schedule);
@@ -129,7 +129,7 @@ contract PaidDeliveriesTest is Flows {
     }
 
     /// @dev By a consumer that delivers another result, or by a contract that delivers several.
-    function test_nothingIsPaidTwice() external {
+    function test_nestedOrBatchedDeliveriesAreNotReimbursedTwice() external {
         deliveries.setConsumer(workflowId, 0, address(consumer), 4 * GAS);
         deliveries.setConsumer(workflowId, 1, address(consumer), GAS);
         bytes memory outer = _owed(RESULT);
@@ -156,7 +156,7 @@ contract PaidDeliveriesTest is Flows {
 
     // ── Up to a limit ────────────────────────────────────────────────────────────────────────────────
 
-    function test_whatIsNotCoveredIsNotPaid_andTheNextDayIsAnother() external {
+    function test_reimbursementStopsAtDailyAllowance_andResumesNextDay() external {
         vault.allow(address(deliveries), 1_000);
         _deliver(_owed(RESULT));
         vm.assertEq(_earned(), 1_000, "what there was");
@@ -173,7 +173,7 @@ contract PaidDeliveriesTest is Flows {
 
     // ── Apart ────────────────────────────────────────────────────────────────────────────────────────
 
-    function test_withoutAVaultThatPaysResultsAreDeliveredUnpaid() external {
+    function test_deliverySucceedsUnpaidWithoutWorkingVault() external {
         address[3] memory vaults = [address(0), address(new ScriptedVault()), named("nobody")];
         for (uint256 i = 0; i < vaults.length; ++i) {
             bytes memory call = _owed(RESULT);
@@ -186,7 +186,7 @@ contract PaidDeliveriesTest is Flows {
     }
 
     /// @dev Whatever the gas, with results of any length, and if the consumer leaves as little as it can.
-    function testFuzz_noPaymentDecidesWhetherADeliveryHappens(uint256 gas, uint16 length, bool usesAll) external {
+    function testFuzz_reimbursementNeverAffectsDeliverySuccess(uint256 gas, uint16 length, bool usesAll) external {
         bytes memory call = _owed(new bytes(length % 8_000));
         if (usesAll) consumer.setWay(HostileConsumer.Way.USES_ALL, "");
         gas = bound(gas, 500_000, 900_000);

@@ -24,7 +24,7 @@ contract PauseTest is Flows {
         vm.expectRevert(PausableUpgradeable.EnforcedPause.selector);
     }
 
-    function test_refusesWhatBeginsOrDecidesSomething() external {
+    function test_registerExecuteTriggerAndSubmitRevertWhilePaused() external {
         bytes memory certificate = takenCertificate(executionId, 0, 0, RESULT);
         Types.PhaseDefinition[] memory phases = two();
         machine.pause();
@@ -46,7 +46,7 @@ contract PauseTest is Flows {
     }
 
     /// @dev Nobody's time stands still, so what follows from time does not either.
-    function test_deadlinesGoOn() external {
+    function test_phasesStillTimeOut() external {
         machine.pause();
         expire(executionId, 0);
         vm.assertEq(machine.getPhase(executionId, 0).attempt, 2, "another attempt");
@@ -54,7 +54,7 @@ contract PauseTest is Flows {
         assertExecution(executionId, Types.ExecutionStatus.FAILED);
     }
 
-    function test_anInitiatorCanStillCancel() external {
+    function test_initiatorCanCancelWhilePaused() external {
         machine.pause();
         machine.cancelExecution(executionId);
         assertExecution(executionId, Types.ExecutionStatus.CANCELLED);

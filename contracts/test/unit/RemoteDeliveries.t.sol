@@ -79,7 +79,7 @@ contract RemoteDeliveriesTest is Reported {
 
     /// @dev The creator is a contract, whose address on the other chain is somebody else's: to have results ignored time and again
     ///      would stop every feed and every guard.
-    function test_whoeverHasTheCreatorsAddressThereStopsNothing() external {
+    function test_creatorAddressOnDestinationChainCannotBlockConsumers() external {
         (address keeper, address target) = (named("keeper"), address(consumer));
         RemotePriceFeed feed = new RemotePriceFeed(address(remote), address(this), "price-agreement", 2, "", keeper);
         RemoteFixedCall guard =
@@ -112,7 +112,7 @@ contract RemoteDeliveriesTest is Reported {
 
     // ── Once, and in order ───────────────────────────────────────────────────────────────────────────
 
-    function test_aReportTakesEffectOnce() external {
+    function test_secondDeliveryOfReportReverts() external {
         bytes memory report = _own(1);
         bringSigned(report);
         bytes32 executionId = consumer.latest().executionId;
@@ -122,7 +122,7 @@ contract RemoteDeliveriesTest is Reported {
         vm.assertEq(remote.deliveredAmong(workflowId, 0, 0), 2, "the first execution alone");
     }
 
-    function test_anOldResultNeverFollowsANewerOne() external {
+    function test_olderResultAfterNewerResultReverts() external {
         ReportReceiver receiver = new ReportReceiver();
         _name(address(receiver));
         (bytes memory first, bytes memory second) = (_own(1), _own(2));
@@ -209,7 +209,7 @@ contract RemoteDeliveriesTest is Reported {
 
     // ── Stake alone ──────────────────────────────────────────────────────────────────────────────────
 
-    function testFuzz_onlyAQuorumCounts(uint256 mask) external {
+    function testFuzz_certificateBelowQuorumReverts(uint256 mask) external {
         mask = bound(mask, 1, EVERYBODY);
         bytes memory report = _own(1);
         bytes memory certificate = signedBy(mask, report);
@@ -225,7 +225,7 @@ contract RemoteDeliveriesTest is Reported {
         refuses(report, signedBy(0, report), abi.encodeWithSelector(Errors.NoStakeSigned.selector));
     }
 
-    function test_aChangedReportIsRefused() external {
+    function test_tamperedReportReverts() external {
         bytes memory report = _own(1);
         bytes memory certificate = signedBy(EVERYBODY, report);
         uint32 newest = table.latestReferenceTimestamp(five);
@@ -236,7 +236,7 @@ contract RemoteDeliveriesTest is Reported {
     }
 
     /// @dev An aggregator that kept it back could otherwise have the phase time out at home, and show it here.
-    function test_aPhasesOwnCertificateIsNone() external {
+    function test_phaseCertificateIsRejectedAsReportCertificate() external {
         bytes memory report = _own(1);
         bytes32 executionId = machine.executeWorkflow(workflowId, "payload");
         bytes memory certificate = certificateFor(executionId, 0, 0, abi.encode(1), EVERYBODY);
@@ -245,7 +245,7 @@ contract RemoteDeliveriesTest is Reported {
         remote.deliver(report, certificate);
     }
 
-    function test_anotherHomesWordIsNone() external {
+    function test_certificateForAnotherSourceContractReverts() external {
         bytes memory report = _own(1);
         uint32 newest = table.latestReferenceTimestamp(five);
         bytes32 signed = messageOf(five, stranger, newest, report);
@@ -254,7 +254,7 @@ contract RemoteDeliveriesTest is Reported {
         refuses(report, certificate, abi.encodeWithSelector(Errors.InvalidMessageHash.selector, about, signed));
     }
 
-    function test_aReportForAnotherChainIsRefused() external {
+    function test_reportForAnotherChainReverts() external {
         bytes memory report = _own(1);
         bytes memory certificate = signedBy(EVERYBODY, report);
         vm.chainId(10);
@@ -262,7 +262,7 @@ contract RemoteDeliveriesTest is Reported {
         remote.deliver(report, certificate);
     }
 
-    function test_afterATableUpdateOperatorsSignAgain() external {
+    function test_tableUpdateRequiresNewReportCertificate() external {
         bytes memory report = _own(1);
         bytes memory certificate = signedBy(EVERYBODY, report);
         vm.warp(START + 60);

@@ -32,7 +32,7 @@ contract ReplacedVaultTest is Flows {
         }
     }
 
-    function test_theOwnerWithdrawsWhileTheAdminNamesTheOldVaultAgain() external {
+    function test_ownerWithdrawsWhileAdminTemporarilyRestoresOldVault() external {
         setUpFlows();
         registered(two());
         money.deal(address(this), 1 ether);

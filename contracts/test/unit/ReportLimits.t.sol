@@ -58,7 +58,7 @@ contract ReportLimitsTest is Reported {
 
     // ── Stake and tables ─────────────────────────────────────────────────────────────────────────────
 
-    function test_oneWeiOfStakeDeliversNothing() external {
+    function test_reportSignedByOneWeiOfStakeReverts() external {
         remote = remoteFor(address(reports), keyed, true);
         IEcdsaOperatorTable.EcdsaOperatorEntry[] memory entries = rows(1);
         uint256[] memory values = new uint256[](1);
@@ -74,7 +74,7 @@ contract ReportLimitsTest is Reported {
         refuses(report, signed, abi.encodeWithSelector(Errors.RequiredStakeNotMet.selector, remote.minStake(), 1));
     }
 
-    function test_theLatestTableExpiresByTheClock() external {
+    function test_latestTableExpiresAfterMaxAge() external {
         bytes32 early = completedBy(address(this), RESULT);
         bytes32 late = completedBy(address(this), RESULT);
         vm.warp(START + 10 days);
@@ -87,7 +87,7 @@ contract ReportLimitsTest is Reported {
         vm.assertEq(first.count(), 2, "delivered under the next table");
     }
 
-    function test_theDeployerMayChooseTheLimits() external {
+    function test_deployerSetsMinStakeAndMaxTableAge() external {
         uint256 total = stakeOf(EVERYBODY);
         vm.assertEq(remote.minStake(), total / 2, "the default");
         bytes memory report = _completed(RESULT);
@@ -149,7 +149,7 @@ contract ReportLimitsTest is Reported {
 
     // ── Expiry ───────────────────────────────────────────────────────────────────────────────────────
 
-    function test_aKeptReportExpires_andTheNewConsumerGetsTheResult() external {
+    function test_withheldReportExpires_andNewConsumerReceivesResult() external {
         bytes32 executionId = completedBy(address(this), RESULT);
         bytes memory kept = reportOf(executionId, 1, RESULT);
         _name(address(second));
@@ -183,7 +183,7 @@ contract ReportLimitsTest is Reported {
 
     // ── A replaced consumer ──────────────────────────────────────────────────────────────────────────
 
-    function test_aReportKeptForAReplacedConsumerDoesNotDepriveTheNewOne() external {
+    function test_withheldReportForOldConsumerDoesNotBlockNewConsumer() external {
         bytes32 settled = completedBy(address(this), RESULT);
         bringSigned(reportOf(settled, 1, RESULT));
         bytes32 pending = completedBy(address(this), RESULT);

@@ -55,7 +55,7 @@ contract ReportReceiversTest is Flows {
 
     // ── Who started it ───────────────────────────────────────────────────────────────────────────────
 
-    function test_aStrangersExecutionHasNoEffect() external {
+    function test_deliveryOfThirdPartyExecutionReverts() external {
         bytes32 executionId = _certified(stranger, workflowId, "pay the stranger");
         bytes memory reason = abi.encodeWithSelector(ConsumerCalls.StartedByStranger.selector, address(this), stranger);
         _refused(executionId, 1, "pay the stranger", reason);
@@ -78,7 +78,7 @@ contract ReportReceiversTest is Flows {
 
     // ── In order ─────────────────────────────────────────────────────────────────────────────────────
 
-    function test_anOlderResultNeverUndoesANewerOne() external {
+    function test_olderResultCannotOverwriteNewerResult() external {
         bytes32 old = _own("old");
         bytes32 latest = _own("new");
         deliveries.deliver(latest, 1, 2, "new");
@@ -125,7 +125,7 @@ contract ReportReceiversTest is Flows {
 
     // ── Since it was named ───────────────────────────────────────────────────────────────────────────
 
-    function test_whatStartedBeforeTheContractWasNamedHasNoEffect() external {
+    function test_executionStartedBeforeSetConsumerIsRejected() external {
         bytes32 old = _own("last year's");
         vm.warp(START + 365 days);
         receiver = new ReportReceiver();

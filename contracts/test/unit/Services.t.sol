@@ -55,7 +55,7 @@ contract ServicesTest is PlaysDeliveries {
         freezer.onResult(_certified(abi.encodePacked(THIEF))); // for a second transfer: no second account
     }
 
-    function test_anAttackerCannotHaveAnExchangesContractFrozen() external {
+    function test_freezerDoesNotFreezeContractAccounts() external {
         Freezer freezer = _freezer();
         coin.mint(address(this), 100);
         freezer.onResult(_certified(abi.encodePacked(this)));

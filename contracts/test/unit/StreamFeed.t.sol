@@ -104,7 +104,7 @@ contract StreamFeedTest is Streamed {
     // ── Order and age ────────────────────────────────────────────────────────────────────────────────
 
     /// @dev Whoever is a moment late can go on: nobody can have their transaction fail by being quicker.
-    function test_anOlderValueChangesNothing() external {
+    function test_olderValueIsIgnored() external {
         _bring(signedBy(EVERYBODY, valueAt(_now(), 2)));
         _bring(signedBy(EVERYBODY, valueAt(_now() - 1, 1)));
         _bring(signedBy(EVERYBODY, valueAt(_now(), 3)));
@@ -138,7 +138,7 @@ contract StreamFeedTest is Streamed {
 
     // ── Stake alone ──────────────────────────────────────────────────────────────────────────────────
 
-    function testFuzz_onlyAQuorumCounts(uint256 mask) external {
+    function testFuzz_certificateBelowQuorumReverts(uint256 mask) external {
         mask = bound(mask, 0, EVERYBODY);
         bytes memory proof = signedBy(mask, valueAt(_now(), 7));
         bool suffices = mask != 0 && stakeOf(mask) * 10_000 >= uint256(TWO_THIRDS) * stakeOf(EVERYBODY);
@@ -164,7 +164,7 @@ contract StreamFeedTest is Streamed {
     // ── A stranger's tries ───────────────────────────────────────────────────────────────────────────
 
     /// @dev Each field of a proof that was signed, changed on its own.
-    function testFuzz_nothingInAProofCanBeChanged(uint256 which, uint32 by) external {
+    function testFuzz_tamperingWithAnyProofFieldReverts(uint256 which, uint32 by) external {
         StreamProofs.Proof memory proof = valueAt(_now(), 7);
         signedBy(EVERYBODY, proof);
         which = bound(which, 0, 8);
@@ -182,7 +182,7 @@ contract StreamFeedTest is Streamed {
     }
 
     /// @dev What operators sign for somebody else's stream, or for the same workflow with another payload, is no answer here.
-    function testFuzz_anotherStreamsValueIsRefused(uint256 which) external {
+    function testFuzz_valueOfAnotherStreamReverts(uint256 which) external {
         StreamProofs.Source memory own = source;
         which = bound(which, 0, 6);
         if (which == 0) source.homeChain = 10;
@@ -246,7 +246,7 @@ contract StreamFeedTest is Streamed {
         return StreamFeed(deployed("StreamFeedWithLimits", arguments));
     }
 
-    function test_aTableWithOneWeiSetsNoPrice() external {
+    function test_updateSignedByOneWeiOfStakeReverts() external {
         (source.operatorSet, source.isEcdsa) = (keyed, true);
         source.verifier = ICertificateVerifier(address(ecdsaTable));
         uint256 total = ecdsaTable.getTotalStakeWeights(keyed, uint32(START))[0];

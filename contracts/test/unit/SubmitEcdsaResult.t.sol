@@ -102,7 +102,7 @@ contract SubmitEcdsaResultTest is EcdsaOperators {
 
     // ── Refused ──────────────────────────────────────────────────────────────────────────────────────
 
-    function test_refusesWhatNobodySigned() external {
+    function test_emptyCertificateReverts() external {
         bytes32 messageHash = machine.getMessageHash(executionId, 0, 0, RESULT);
         EcdsaTypes.ECDSACertificate memory cert = EcdsaTypes.ECDSACertificate(PINNED, messageHash, "");
         _refuses(abi.encodeWithSelector(Errors.EmptyCertificate.selector), abi.encode(cert));
@@ -198,7 +198,7 @@ contract SubmitEcdsaResultTest is EcdsaOperators {
     }
 
     /// @dev Where keys are on one curve, certificates of the other are none.
-    function test_refusesTheOtherCurvesCertificate() external {
+    function test_certificateForWrongCurveReverts() external {
         bytes32 messageHash = machine.getMessageHash(executionId, 0, 0, RESULT);
         bytes memory certificate = abi.encode(certify(PINNED, messageHash, EVERYBODY));
         (bool taken,) =
@@ -230,14 +230,14 @@ contract SubmitEcdsaResultTest is EcdsaOperators {
         vm.assertEq(uint256(machine.getPhase(other, 0).curve), uint256(Types.CurveType.BN254), "the other's");
     }
 
-    function test_refusesASetThatBothVerifiersHaveATableOf() external {
+    function test_operatorSetWithTablesOnBothCurvesReverts() external {
         publish(five, 2);
         vm.expectRevert(abi.encodeWithSelector(Errors.CurveAmbiguous.selector, AVS, five.id));
         registered(two());
     }
 
     /// @dev It was decided with the definition.
-    function test_aTableThatTheOtherVerifierGetsLaterChangesNothing() external {
+    function test_laterTableOnOtherCurveDoesNotChangePhaseCurve() external {
         bytes32 workflowId = registered(two());
         publish(five, 2);
         executionId = machine.executeWorkflow(workflowId, "payload");
@@ -274,7 +274,7 @@ contract SubmitEcdsaResultTest is EcdsaOperators {
     }
 
     /// @dev EigenLayer's verifier reverts if asked what such a table weighs; the result before it must not be lost for that.
-    function test_aTableThatNobodyIsInFailsThePhase_notTheResultBeforeIt() external {
+    function test_emptyTableFailsNextPhase_andKeepsPreviousResult() external {
         uint256[] memory stake = new uint256[](1);
         stake[0] = 100;
         ScriptedEcdsaVerifier scripted = _scripted(stake, stake);
@@ -289,7 +289,7 @@ contract SubmitEcdsaResultTest is EcdsaOperators {
     }
 
     /// @dev Weights are what the operator set's AVS says they are, and the set may be another AVS's.
-    function test_aTableThatExceedsAWordFailsThePhase_notTheResultBeforeIt() external {
+    function test_overflowingTableFailsNextPhase_andKeepsPreviousResult() external {
         (ScriptedEcdsaVerifier scripted, bytes memory call) = _thenScripted();
         scripted.burden(0, type(uint256).max);
         vm.expectEmit(true, true, true, true, address(machine));
@@ -300,7 +300,7 @@ contract SubmitEcdsaResultTest is EcdsaOperators {
     }
 
     /// @dev Of a call that runs out of gas, its caller keeps a 64th: enough to go on with, if the table is large.
-    function test_nobodyFailsAPhaseByGivingTooLittleGas() external {
+    function test_lowGasLimitCannotFailNextPhase() external {
         (ScriptedEcdsaVerifier scripted, bytes memory call) = _thenScripted();
         scripted.burden(8_000, 0);
         uint256 refused = 0;

@@ -97,7 +97,7 @@ contract SubmitPhaseResultTest is Machines {
         vm.assertEq(machine.getPhase(executionId, 1).inputsHash, inputs, "what the next phase computes from");
     }
 
-    function testFuzz_messageHashBindsEverything(uint32 round, bytes memory result) external view {
+    function testFuzz_messageHashMatchesSpecifiedEncoding(uint32 round, bytes memory result) external view {
         bytes32 expected = keccak256(
             abi.encode(
                 RESULT_TYPEHASH,
@@ -157,7 +157,7 @@ contract SubmitPhaseResultTest is Machines {
 
     // ── Not taken ────────────────────────────────────────────────────────────────────────────────────
 
-    function test_refusesASecondResult() external {
+    function test_secondResultForPhaseReverts() external {
         bytes memory certificate = _certificate(EVERYBODY);
         machine.submitPhaseResult(executionId, 0, 0, RESULT, certificate);
         _refuses(abi.encodeWithSelector(Errors.PhaseNotActive.selector, Types.PhaseStatus.COMPLETED), certificate);
@@ -220,7 +220,7 @@ contract SubmitPhaseResultTest is Machines {
         }
     }
 
-    function test_aTypeWithoutRoundsHasBoundedSpeculativeRounds() external {
+    function test_singleRoundPhaseTypesBoundSpeculativeRounds() external {
         uint32[3] memory rounds = [uint32(2 ** 31 + 32), 2 ** 31 + 12_345, type(uint32).max];
         Types.PhaseDefinition[3] memory roundless =
             [immediate("a"), aggregation("b"), conditional("c", abi.encode(uint8(0), ""))];
@@ -275,7 +275,7 @@ contract SubmitPhaseResultTest is Machines {
         machine.submitPhaseResult(executionId, 0, 0, RESULT, certificate);
     }
 
-    function test_refusesWhatNobodySigned() external {
+    function test_emptyCertificateReverts() external {
         bytes memory refusal = abi.encodeWithSelector(Errors.EmptyCertificate.selector);
         _refuses(refusal, _certificate(0));
         VerifierTypes.BN254Certificate memory cert =
@@ -381,7 +381,7 @@ contract SubmitPhaseResultTest is Machines {
         assertStatus(executionId, 0, Types.PhaseStatus.COMPLETED);
     }
 
-    function test_isWorthNothingOnAnotherChain() external {
+    function test_certificateReplayedOnAnotherChainReverts() external {
         bytes memory certificate = _certificate(EVERYBODY);
         vm.chainId(block.chainid + 1);
         _refusesReplay(machine, executionId, 0, 0, certificate);
@@ -506,7 +506,7 @@ contract SubmitToScriptedVerifierTest is Machines {
     }
 
     /// @dev Zero is no threshold: but stake it must be, and of the first column.
-    function test_aThresholdOfZeroStillWantsStake() external {
+    function test_zeroThresholdStillRequiresSignedStake() external {
         uint256[] memory totals = _pair(100, 100);
         verifier.setStake(totals, totals);
         Types.PhaseDefinition memory phase = continuous("watch", 60, 10);
@@ -521,7 +521,7 @@ contract SubmitToScriptedVerifierTest is Machines {
         assertExecution(executionId, Types.ExecutionStatus.COMPLETED);
     }
 
-    function test_everyColumnMustReachTheThreshold() external {
+    function test_everyStakeWeightTypeMustReachThreshold() external {
         _start(5_000, 100);
         bytes memory certificate = _certificate();
         verifier.setStake(_pair(100, 49), _pair(100, 100));
@@ -543,7 +543,7 @@ contract SubmitToScriptedVerifierTest is Machines {
         machine.submitPhaseResult(executionId, 0, 0, RESULT, abi.encode(cert));
     }
 
-    function test_aVerifierCannotComeBackIn() external {
+    function test_reentrantCallFromVerifierReverts() external {
         _start(5_000, 100);
         bytes memory certificate = _certificate();
         bytes[2] memory calls = [

@@ -211,7 +211,7 @@ contract TimedSchedulesTest is Scheduling {
     }
 
     /// @dev A block producer pays its own tip to itself.
-    function test_theRefundCoversASmallTipWhateverTheTransactionOffers() external {
+    function test_gasRefundCapsPriorityFee() external {
         TimedSchedule schedule = _created(everyHour());
         _at(1 hours);
         _start(schedule);
@@ -225,7 +225,7 @@ contract TimedSchedulesTest is Scheduling {
         vm.assertEq(starter.balance - before - fair, fair, "as much as at the fair price");
     }
 
-    function test_theDaysLimitHoldsUntilTheNextDay() external {
+    function test_dailyLimitBlocksStartsUntilNextDay() external {
         TimedSchedule schedule = _created(everyHour());
         _at(1 hours);
         _start(schedule);
@@ -284,7 +284,7 @@ contract TimedSchedulesTest is Scheduling {
         );
     }
 
-    function test_theOwnerFetchesWhatAReplacedVaultOwes() external {
+    function test_ownerCollectsCreditFromReplacedVault() external {
         FeeVault old = charging(address(0), 0.1 ether);
         TimedSchedule schedule = _created(everyHour());
         _at(1 hours);

@@ -60,7 +60,7 @@ contract TreasuryTest is PlaysDeliveries {
     // ── Thieves ──────────────────────────────────────────────────────────────────────────────────────
 
     /// The first depositor gives the vault so much that the treasury's money would buy no share.
-    function test_aThiefCannotMakeAShareWorthAFortuneJustBeforeAMove() external {
+    function test_sharePriceInflationBeforeRebalanceReverts() external {
         NaiveVault naive = new NaiveVault(coin);
         Treasury treasury = _treasury(address(naive), address(new InterestVault(coin, 0)));
         coin.mint(address(treasury), 100);

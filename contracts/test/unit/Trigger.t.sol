@@ -186,7 +186,7 @@ contract TriggerTest is Flows {
 
     // ── What it is judged by ─────────────────────────────────────────────────────────────────────────
 
-    function test_isJudgedByTimeAndBlock() external {
+    function test_triggerRevertsBeforeTimeOrBlockThreshold() external {
         bytes32 byTime = _gate(fromTime(START + 10));
         bytes32 byBlock = _gate(abi.encode(Triggers.TriggerConditionType.BLOCK_THRESHOLD, abi.encode(block.number + 3)));
         vm.warp(START + 9);
@@ -201,7 +201,7 @@ contract TriggerTest is Flows {
         machine.trigger(byBlock, 0, "");
     }
 
-    function test_isJudgedByADependencysResult() external {
+    function test_triggerRequiresMatchingDependencyResult() external {
         bytes32 right = _reading(_isRight());
         complete(right, 0, abi.encode(1_234));
         machine.trigger(right, 1, "");
@@ -271,7 +271,7 @@ contract TriggerTest is Flows {
         machine.trigger(executionId, 5, "data");
     }
 
-    function test_isJudgedByApprovalsOfThisVeryAttempt() external {
+    function test_triggerRejectsApprovalsFromEarlierAttempt() external {
         address[] memory signers = new address[](1);
         signers[0] = KEYS.addr(ALICE);
         Types.PhaseOptions[] memory options = plain(1);

@@ -104,7 +104,7 @@ contract TriggerConditionsTest is Conditions {
         _refuses(node(ORACLE, abi.encode(MOST + 1, uint256(0))), answer);
     }
 
-    function test_refusesOtherSigners() external {
+    function test_invalidSignerListReverts() external {
         _refuses(multiSig(0, 0), outOfRange(Errors.TriggerSignersOutOfRange.selector, 32, 0));
         _refuses(multiSig(33, 1), outOfRange(Errors.TriggerSignersOutOfRange.selector, 32, 33));
         _refuses(multiSig(3, 0), outOfRange(Errors.TriggerRequiredOutOfRange.selector, 3, 0));

@@ -97,7 +97,7 @@ contract UpgradeFromFirstReleaseTest is Machines {
 
     // ── Executions ───────────────────────────────────────────────────────────────────────────────────
 
-    function testFuzz_whatWasBegunIsFinished(uint256 done, bool long) external {
+    function testFuzz_executionStartedBeforeUpgradeCompletes(uint256 done, bool long) external {
         done = bound(done, 0, 3);
         bytes memory result = long ? LONG : RESULT;
         uint32[4] memory order = [uint32(3), 1, 2, 0];
@@ -269,7 +269,7 @@ contract UpgradeTest is Flows {
         setUpFlows();
     }
 
-    function test_everyKindOfOpenPhaseGoesOn() external {
+    function test_openPhasesInEveryStateContinueAfterUpgrade() external {
         Types.PhaseDefinition[] memory phases = new Types.PhaseDefinition[](6);
         phases[0] = immediate("tried again");
         phases[1] = conditional("told", always());
@@ -364,7 +364,7 @@ contract UpgradeTest is Flows {
         );
     }
 
-    function test_needsTheUpgrader() external {
+    function test_upgradeRequiresUpgraderRole() external {
         address next = implementation();
         address stranger = named("stranger");
         vm.expectRevert(
@@ -383,7 +383,7 @@ contract UpgradeTest is Flows {
     }
 
     /// @dev A registry is half of one; the conditions are none at all.
-    function test_becomesOnlyWhatCanBeUpgradedAgain() external {
+    function test_upgradeToNonUupsImplementationReverts() external {
         address[2] memory others = [machine.registry(), machine.triggerConditions()];
         for (uint256 i = 0; i < 2; ++i) {
             vm.expectRevert(abi.encodeWithSelector(ERC1967Utils.ERC1967InvalidImplementation.selector, others[i]));

@@ -153,7 +153,7 @@ contract UpgradeOfExecutionsTest is Flows, Releases {
 
     // ── Tests ────────────────────────────────────────────────────────────────────────────────────────
 
-    function test_everyViewStaysTheSame_andEveryExecutionEnds() external {
+    function test_upgradePreservesViews_andEveryExecutionEnds() external {
         _beginLines();
         _beginOthers();
         _upgrade();

@@ -64,7 +64,7 @@ class Endpoint(StubChain):
         return await StubChain.balance(self, account)
 
 
-async def test_they_read_side_by_side_and_nobody_signs_what_a_failed_read_made_of_it(tmp_path: Path) -> None:
+async def test_handlers_read_concurrently_and_a_failed_read_yields_no_result(tmp_path: Path) -> None:
     (tmp_path / "reads.py").write_text(SOURCE)
     contracts = build_mock_contracts(
         {

@@ -155,7 +155,7 @@ async def test_a_full_stream_lets_go_of_its_oldest_messages_and_takes_new_ones(t
         assert await bus.history_complete_since("WORK") == pytest.approx(kept[0], abs=1e-3)
 
 
-async def test_a_server_whose_disk_is_full_is_said_to_be_and_nodes_go_on_after_its_restart(
+async def test_full_server_disk_is_reported_and_nodes_recover_after_restart(
     tmp_path: Path,
 ) -> None:
     async with (
@@ -211,7 +211,7 @@ async def test_late_confirmation_is_not_reported_as_full(fault: str, tmp_path: P
         assert bus.full.error is None
 
 
-async def test_fast_server_clock_ages_no_live_message(
+async def test_fast_server_clock_does_not_make_live_messages_look_old(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a reconnect, a server whose clock is an hour ahead reports the stream's state."""
@@ -329,7 +329,7 @@ async def test_a_node_that_leaves_has_not_lost_its_connection_and_one_whose_serv
                         await asyncio.sleep(0.01)
 
 
-async def test_a_node_that_reads_so_slowly_that_the_server_gives_up_on_it_hears_the_rest_later(
+async def test_slow_consumer_dropped_by_server_receives_remaining_messages_later(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("hourglass.bus.nats_consumer.ACK_WAIT_S", 1.0)

@@ -318,7 +318,7 @@ async def test_a_server_that_stays_away_is_said_to_be_unreachable(server: Server
 
 
 @pytest.mark.parametrize("forget", [False, True], ids=["same store", "empty store"])
-async def test_consumers_heal_when_the_server_was_killed_and_restarted(server: Server, forget: bool) -> None:
+async def test_consumers_recover_after_server_is_killed_and_restarted(server: Server, forget: bool) -> None:
     bus, other = await ready(server), await ready(server)
     async with reading(other, "one") as reader:
         await bus.publish("work.a", b"before")

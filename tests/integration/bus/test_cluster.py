@@ -133,7 +133,7 @@ async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pa
     assert len(consumer.cluster.replicas) == 2
 
 
-async def test_nothing_acknowledged_is_lost_when_the_server_that_leads_is_killed(pair: Pair) -> None:
+async def test_acknowledged_messages_survive_loss_of_the_leader(pair: Pair) -> None:
     async with (
         asking_on_and_on(pair.asking) as acknowledged,
         hearing(pair.alice, "PHASES", agent_consumer(ALICE)) as requests,

@@ -119,7 +119,7 @@ async def test_a_site_whose_link_was_gone_goes_on_when_it_is_back(sites: Sites) 
         assert sites.alice.client.stats["reconnects"] == 0
 
 
-async def test_what_a_site_s_server_permits_the_centre_does_not(sites: Sites) -> None:
+async def test_hub_enforces_permissions_that_a_leaf_server_omits(sites: Sites) -> None:
     """Its owner may write into its settings whatever he likes."""
     server = sites.bus.servers["site"]
     users = server.folder / "users.conf"
@@ -147,7 +147,7 @@ async def test_what_a_site_s_server_permits_the_centre_does_not(sites: Sites) ->
     assert len([kept async for kept in console.read("RESPONSES", (">",))]) == 2
 
 
-async def test_an_operator_s_own_key_links_no_server(sites: Sites) -> None:
+async def test_operator_key_cannot_authenticate_a_leaf_server(sites: Sites) -> None:
     """Not every release of NATS holds a linked server to what is permitted to its key."""
     server, seed = sites.bus.servers["site"], sites.bus.config(agent(BOB)).nkey_seed_file
     assert seed is not None

@@ -119,7 +119,7 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
         pytest.param((0, 1, 2), (0, 1), 0.0, id="all lost", marks=pytest.mark.soak),
     ],
 )
-async def test_answers_arrive_again_while_the_third_server_stays_down(
+async def test_responses_resume_while_the_third_server_stays_down(
     running: Cluster,
     lost: tuple[int, ...],
     returning: tuple[int, ...],
@@ -149,7 +149,7 @@ async def test_answers_arrive_again_while_the_third_server_stays_down(
 
 
 @pytest.mark.soak
-async def test_losing_one_server_keeps_the_stored_answers(running: Cluster) -> None:
+async def test_losing_one_server_keeps_the_stored_responses(running: Cluster) -> None:
     created = (await running.responses())["created"]
     await (await running.leader_first())[0].kill()
     await asyncio.sleep(STUCK_S + MAJORITY_GRACE_S)

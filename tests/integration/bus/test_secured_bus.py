@@ -125,7 +125,7 @@ async def test_a_node_changes_its_key_when_it_likes_while_both_hold(bus: Secured
     await again.publish(answer(ALICE), b"still")
 
 
-async def test_an_operator_that_speaks_under_another_s_name_is_refused_at_once(bus: SecuredBus) -> None:
+async def test_publishing_as_another_operator_is_denied_immediately(bus: SecuredBus) -> None:
     asking, alice = (
         await bus.connect(aggregator()),
         await bus.connect(agent(ALICE), publish_timeout_s=NEVER_S),
@@ -228,7 +228,7 @@ async def test_an_observer_reads_what_was_said_before_it_came_and_takes_it_from_
 
 @pytest.mark.parametrize("who", [agent(ALICE), observer()], ids=["an operator", "an observer"])
 @pytest.mark.parametrize("verb", ["PURGE", "DELETE"])
-async def test_the_server_s_answer_to_a_node_is_no_order_to_jetstream(
+async def test_reply_subject_cannot_invoke_the_jetstream_api(
     bus: SecuredBus, who: BusMember, verb: str
 ) -> None:
     """Whoever asks names where the answer goes, and no permission of NATS covers that. One that says only that there is
@@ -241,9 +241,7 @@ async def test_the_server_s_answer_to_a_node_is_no_order_to_jetstream(
 
 
 @pytest.mark.parametrize("who", [agent(ALICE), observer()], ids=["an operator", "an observer"])
-async def test_what_the_server_gives_a_node_is_said_on_no_subject_of_others(
-    bus: SecuredBus, who: BusMember
-) -> None:
+async def test_reply_subject_cannot_publish_on_other_nodes_subjects(bus: SecuredBus, who: BusMember) -> None:
     """Else the copies of a request would be requests, and be copied in their turn."""
     asking, node = await bus.connect(aggregator()), await bus.connect(who)
     await asking.ensure_streams(STREAMS)
@@ -259,7 +257,7 @@ async def test_what_the_server_gives_a_node_is_said_on_no_subject_of_others(
 
 
 @pytest.mark.parametrize("way", ["as an answer", "unasked"])
-async def test_no_operator_has_the_server_use_up_what_others_are_to_hear(bus: SecuredBus, way: str) -> None:
+async def test_operator_cannot_drain_other_nodes_consumers(bus: SecuredBus, way: str) -> None:
     """Whatever comes to where a consumer's messages are asked for takes one, as a question of its node's would."""
     asking, bob, alice = [await bus.connect(one) for one in (aggregator(), agent(BOB), agent(ALICE))]
     await asking.ensure_streams(STREAMS)
@@ -338,7 +336,7 @@ async def pull_into(node: NatsBus, who: BusMember, subject: str, **config: Any) 
 
 
 @pytest.mark.parametrize("key", ["none", "unknown"])
-async def test_an_outsider_is_not_let_in(
+async def test_connection_without_an_authorized_key_is_denied(
     bus: SecuredBus,
     tmp_path: Path,
     key: str,

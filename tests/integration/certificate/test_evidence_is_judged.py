@@ -89,7 +89,7 @@ def write_network(folder: Path, anvil: DevelopmentChain, deployed: Deployment) -
     )
 
 
-async def test_two_signatures_become_a_file_and_the_file_takes_the_stake(
+async def test_evidence_file_from_two_signatures_slashes_the_operator(
     tmp_path: Path, shared_chain: SharedChain
 ) -> None:
     async with network(shared_chain) as (anvil, deployed, chain):

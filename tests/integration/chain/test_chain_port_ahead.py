@@ -46,7 +46,7 @@ async def test_a_certificate_foretells_how_the_next_phase_will_start(world: Chai
     assert again[0].status is PhaseStatus.ACTIVE, "what is mined already is refused, and changes nothing"
 
 
-async def test_a_certificate_that_nobody_signed_foretells_nothing(world: ChainUnderTest) -> None:
+async def test_invalid_certificate_starts_no_phase_in_simulation(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
     call = _as_told(await world.submission(execution, FIRST, b"agreed"))
     for false in (

@@ -320,7 +320,7 @@ async def test_a_condition_that_has_not_held_by_the_deadline_skips_the_phase(
 ALARM = encode(result_equals(0, True))
 
 
-async def test_a_certified_alarm_starts_the_phase_for_it_and_then_a_missed_deadline_is_a_failure(
+async def test_certified_true_condition_starts_the_phase_and_its_timeout_fails_the_workflow(
     world: ChainUnderTest,
 ) -> None:
     act = phase("act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, skip_if_unmet=True, max_attempts=2)
@@ -336,7 +336,7 @@ async def test_a_certified_alarm_starts_the_phase_for_it_and_then_a_missed_deadl
 
 @pytest.mark.parametrize("mode", TriggerMode)
 @pytest.mark.parametrize("skips", [True, False])
-async def test_a_certified_no_leaves_the_phase_out_at_once(
+async def test_certified_false_condition_skips_or_fails_the_phase_immediately(
     world: ChainUnderTest, mode: TriggerMode, skips: bool
 ) -> None:
     act = phase("act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, trigger_mode=mode, skip_if_unmet=skips)
@@ -401,7 +401,7 @@ async def test_while_paused_nothing_begins_and_no_result_is_taken_but_deadlines_
     assert (await submitted(world, first, FIRST))[-1] == WorkflowCompleted(first)
 
 
-async def test_after_the_end_of_bn254_its_keys_complete_and_start_nothing(world: ChainUnderTest) -> None:
+async def test_bn254_phases_neither_complete_nor_start_after_bn254_end(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(
         WorkflowDefinition("w", (phase("a", max_attempts=2), phase("b", 0)))
     )

@@ -69,7 +69,7 @@ def several(shared_chain: SharedChain) -> Callable[..., AbstractAsyncContextMana
 
 
 @pytest.mark.parametrize("fault", [{"errs": True}, {"stalls": True}, {"refuses": "over the limit"}], ids=str)
-async def test_when_the_endpoint_in_use_fails_the_next_answers(fault: dict[str, Any], several) -> None:
+async def test_failed_endpoint_fails_over_to_the_next(fault: dict[str, Any], several) -> None:
     async with several(2) as net:
         head = await net.chain.head()
         for name, value in fault.items():
@@ -157,7 +157,7 @@ async def test_a_table_that_cannot_be_read_fails_for_all_who_want_it_and_is_read
 # ── What decides a signature ──────────────────────────────────────────────────────────────────────────
 
 
-async def test_a_liar_in_the_minority_is_outvoted_and_set_aside(several) -> None:
+async def test_byzantine_minority_endpoint_is_outvoted_and_marked_unhealthy(several) -> None:
     async with several(3, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
@@ -168,7 +168,7 @@ async def test_a_liar_in_the_minority_is_outvoted_and_set_aside(several) -> None
         assert net.endpoints[0].asked["eth_call"] == calls, "nobody asks it any more"
 
 
-async def test_two_that_contradict_each_other_are_both_named_and_nothing_is_believed(several) -> None:
+async def test_two_disagreeing_endpoints_raise_an_error_that_names_both(several) -> None:
     async with several(2, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)

@@ -131,7 +131,7 @@ async def _is(true: bool) -> bool:
 
 
 @pytest.mark.parametrize("depth", DEPTHS)
-async def test_a_start_that_is_taken_back_never_was_and_sent_again_it_happens_once(
+async def test_reorged_start_is_dropped_and_executes_once_when_resent(
     depth: int, shared_chain: SharedChain
 ) -> None:
     async with chain(shared_chain) as net:
@@ -153,7 +153,7 @@ async def test_a_start_that_is_taken_back_never_was_and_sent_again_it_happens_on
 
 
 @pytest.mark.parametrize("depth", DEPTHS)
-async def test_a_completion_that_is_taken_back_opens_the_phase_again_and_is_submitted_again(
+async def test_reorged_completion_reopens_the_phase_and_can_be_resubmitted(
     depth: int, shared_chain: SharedChain
 ) -> None:
     async with chain(shared_chain) as net:
@@ -220,7 +220,7 @@ async def _registered(net: Chain, definition: WorkflowDefinition) -> WorkflowId:
 
 
 @pytest.mark.parametrize("depth", DEPTHS)
-async def test_a_transaction_that_is_taken_back_under_one_that_waits_leaves_no_gap(
+async def test_reorged_transaction_before_a_pending_transaction_leaves_no_nonce_gap(
     depth: int, shared_chain: SharedChain
 ) -> None:
     async with chain(shared_chain) as net:

@@ -178,7 +178,7 @@ async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_wh
         assert await day.chain.mined_nonce(sender.account.address) == nonce + 2
 
 
-async def test_a_restarted_sender_pays_nothing_twice_and_clears_what_is_stuck(
+async def test_restarted_sender_never_pays_twice_and_clears_stuck_transactions(
     shared_chain: SharedChain,
 ) -> None:
     async with bad_day(shared_chain) as day:

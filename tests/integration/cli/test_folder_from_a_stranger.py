@@ -172,21 +172,23 @@ def test_a_network_s_file_gets_no_secret_and_is_named(
     ],
     ids=["a tag", "many values", "a merge", "a name"],
 )
-def test_yaml_runs_nothing_and_ends(
+def test_malicious_yaml_runs_no_code_and_does_not_hang(
     text: str, said: str, stranger: Stranger, told: Callable[..., str]
 ) -> None:
     (stranger.folder / ".hourglass" / "network.yaml").write_text(text, "utf-8")
     assert said in told("status")
 
 
-def test_the_tab_key_asks_and_runs_nothing(stranger: Stranger) -> None:
+def test_shell_completion_contacts_no_server_and_runs_no_code(stranger: Stranger) -> None:
     stranger.network(more=f"names: {{'{ACCOUNT}': {json.dumps(TRICK)}}}")
     assert completed("status", "0x", cwd=stranger.folder) == []
     assert completed("status", "--operator", "", cwd=stranger.folder) == []
     assert completed("workflow", "register", "w", cwd=stranger.folder) == ["workflow.py:taken"]
 
 
-def test_files_that_are_named_show_their_text_as_text(stranger: Stranger, told: Callable[..., str]) -> None:
+def test_untrusted_text_in_file_arguments_is_printed_literally(
+    stranger: Stranger, told: Callable[..., str]
+) -> None:
     recording = decode_recording(RECORDING.read_bytes())
     definition = replace(recording.workflow.definition, name=TRICK)
     tricky = replace(recording, workflow=replace(recording.workflow, definition=definition))

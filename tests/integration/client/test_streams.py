@@ -170,7 +170,7 @@ async def test_a_value_arrives_with_its_proof() -> None:
         b"no json",
     ],
 )
-async def test_an_aggregator_that_lies_is_passed_over(said: bytes) -> None:
+async def test_client_skips_a_byzantine_aggregator(said: bytes) -> None:
     async with AsyncExitStack() as stack:
         lies = await stack.enter_async_context(listening(liar(said)))
         _, tells = await stack.enter_async_context(telling(proof_at(1)))

@@ -100,7 +100,7 @@ async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: P
     assert alert["annotations"]["summary"] == "The account of 0xaa has 0.01 ether left."
 
 
-async def test_one_that_is_away_delays_nothing_is_logged_once_and_hears_the_present_when_it_is_back(
+async def test_webhook_outage_blocks_nothing_logs_once_and_ends_with_current_alerts(
     pager: Pager, token: Path
 ) -> None:
     node = Node()

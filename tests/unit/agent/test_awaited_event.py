@@ -95,7 +95,7 @@ def histories() -> Iterator[tuple[str, Condition, Any]]:
     ("condition", "awaited"), [pytest.param(*one, id=name) for name, *one in histories()]
 )
 @pytest.mark.parametrize("confirmations", [0, 2])
-async def test_whoever_looks_when_names_the_same_event(
+async def test_operators_select_the_same_event_whenever_they_poll(
     condition: Condition, awaited: int | None, confirmations: int
 ) -> None:
     ledger, seen = new_ledger(), []

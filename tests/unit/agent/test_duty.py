@@ -375,7 +375,7 @@ def test_a_proposal_with_too_little_stake_behind_it_is_refused() -> None:
     assert judged(weak).reason is Reason.NOT_ENOUGH_OBSERVATIONS
 
 
-def test_an_observation_that_its_operator_never_made_is_noticed() -> None:
+def test_proposal_with_a_forged_observation_is_refused() -> None:
     forged = replace(samples.observation(0, 7), value=(8).to_bytes(32, "big"))
     observations = (forged, samples.observation(1, 8), samples.observation(2, 9))
     assert judged(samples.proposal_of(turn_of(0), observations)).reason is Reason.FORGED_OBSERVATION
@@ -408,7 +408,7 @@ def test_a_proposal_for_a_phase_that_takes_none_is_refused() -> None:
     assert operator.reason is Reason.WRONG_ROUND
 
 
-def test_a_second_different_proposal_in_one_round_is_refused_and_named() -> None:
+def test_conflicting_second_proposal_in_a_round_is_refused() -> None:
     operator = Operator(evidence(PhaseType.COORDINATION), reduce=WAITS)
     first = operator.hears(PROPOSAL)
     operator.hears(OTHER_PROPOSAL)

@@ -86,7 +86,7 @@ def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
         {"reference_timestamp": ReferenceTimestamp(samples.TIMESTAMP + 1)},
     ],
 )
-def test_what_was_signed_ahead_in_vain_is_worked_again_by_what_the_chain_says(
+def test_discarded_speculative_result_is_recomputed_from_chain_state(
     changed: dict[str, Any],
 ) -> None:
     operator = Operator(foretold())
@@ -227,7 +227,7 @@ def _proposed_ahead(**changes: Any) -> Proposal:
 # ── Those on whose results others build ───────────────────────────────────────────────────────────────
 
 
-def test_having_built_on_a_result_it_signs_no_other_for_the_same_inputs_and_table() -> None:
+def test_agent_that_speculated_on_a_result_signs_no_conflicting_result() -> None:
     addresses = [one.address for one in samples.AGGREGATORS]
     first = proposer(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
     by = next(one for one in samples.AGGREGATORS if one.address == first)
@@ -245,7 +245,7 @@ def test_having_built_on_a_result_it_signs_no_other_for_the_same_inputs_and_tabl
     assert signs(b"second", as_of=samples.DEADLINE - 1), "the certificate's holder has withheld it"
 
 
-def test_with_a_lost_journal_nothing_is_signed_ahead_in_what_had_begun() -> None:
+def test_lost_journal_blocks_speculative_signing_for_running_executions() -> None:
     signer = Signer(MemoryJournal(), samples.operator_keys(0))
     signer.check_freshness(ChainTime(BEGAN + 10), 0)
     with pytest.raises(SignerError) as refused:

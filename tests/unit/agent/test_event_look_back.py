@@ -41,13 +41,13 @@ def blocks_read(block_s: float, ahead: int = 0, **limit: Any) -> int:
 
 
 @pytest.mark.parametrize(("block_s", "blocks"), [(12, 301), (2, 1_801), (0.2, 18_005)])
-def test_within_reads_the_same_blocks_whenever_an_operator_works(block_s: float, blocks: int) -> None:
+def test_within_reads_the_same_blocks_regardless_of_the_head_block(block_s: float, blocks: int) -> None:
     assert blocks_read(block_s, within="1h") == blocks
     assert blocks_read(block_s, ahead=777, within=timedelta(hours=1)) == blocks
 
 
 @pytest.mark.parametrize(("block_s", "most"), [(12, 500_000), (2, 500_000), (0.2, 3_024_005)])
-def test_limit_is_a_week_or_500_000_blocks(block_s: float, most: int) -> None:
+def test_event_look_back_is_limited_to_a_week_or_500_000_blocks(block_s: float, most: int) -> None:
     assert blocks_read(block_s, since=most) == most
     with pytest.raises(ChainReadError, match="the limit is"):
         blocks_read(block_s, since=most + 1)

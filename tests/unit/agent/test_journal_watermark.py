@@ -75,7 +75,7 @@ def test_a_restart_within_what_is_trusted_changes_nothing(journal: SlotJournal) 
     assert not refused(journal, NOW + 1)
 
 
-def test_a_journal_that_comes_back_late_may_be_a_copy(journal: SlotJournal) -> None:
+def test_stale_journal_raises_the_watermark(journal: SlotJournal) -> None:
     vouch(journal, NOW)
     assert vouch(journal, NOW + TRUSTED_S + 1)
     assert refused(journal, NOW + TRUSTED_S + 1)

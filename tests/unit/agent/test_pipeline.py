@@ -50,7 +50,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("kind", CASES)
-async def test_no_message_is_verified_without_its_cause(kind):
+async def test_message_fails_verification_if_its_starting_event_is_rejected(kind):
     message, evidence = CASES[kind]
     io = Operator(evidence)
     assert isinstance(await verify(message, IDENTITY, io), Verified)

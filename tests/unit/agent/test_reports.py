@@ -287,7 +287,7 @@ async def test_another_contracts_word_is_not_even_looked_at(changes: dict[str, A
         {"operator_set": OperatorSetId(samples.SET.avs, 2)},
     ],
 )
-async def test_a_report_is_signed_in_no_slot_but_its_own(changes: dict[str, Any]) -> None:
+async def test_report_request_with_a_wrong_slot_is_refused(changes: dict[str, Any]) -> None:
     """Else whoever asks could have it signed in two, or spoil another's."""
     scene = Scene()
     await scene.hears(replace(REQUEST, **changes))

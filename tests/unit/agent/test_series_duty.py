@@ -224,7 +224,7 @@ def test_a_tick_that_was_seen_certified_is_not_verified_again() -> None:
     assert operator.did("verify")[-1][1] == (whole()[-1],)
 
 
-def test_a_series_may_not_call_a_tick_missed_that_this_agent_saw_certified() -> None:
+def test_series_proposal_that_omits_a_certified_tick_is_refused() -> None:
     operator = duty()
     shown(operator, samples.certified_tick(4, 104))
     proposed(operator, whole(missing=(4,)))

@@ -95,7 +95,7 @@ async def refused(
     return found is not None
 
 
-async def test_an_event_from_before_the_schedule_is_refused_and_one_of_its_own_block_is_not() -> None:
+async def test_event_before_schedule_creation_is_refused_but_same_block_is_accepted() -> None:
     chain = Chain(since=100, started=110)
     assert await refused(judge(chain), 99)
     assert not await refused(judge(chain), 100)
@@ -105,7 +105,7 @@ async def test_an_initiator_that_is_no_schedule_has_no_first_block() -> None:
     assert not await refused(judge(Chain(since=None, started=110)), 1)
 
 
-async def test_a_schedule_that_is_resumed_later_spoils_no_execution_that_it_has_started() -> None:
+async def test_resuming_a_schedule_does_not_invalidate_its_earlier_executions() -> None:
     for has_old_states in (True, False):
         restarted = Chain(since=100, started=110, resumed=120, has_old_states=has_old_states)
         assert not await refused(judge(restarted), 105)
@@ -154,7 +154,7 @@ async def test_a_start_is_early_by_block_number_even_within_one_second(
         assert chain.asked["events"] <= 5, "the search ends with the event's second"
 
 
-async def test_an_accepted_start_is_judged_again_after_a_reorg() -> None:
+async def test_accepted_start_is_verified_again_after_a_reorg() -> None:
     chain = Chain(since=0, started=110)
     judging = judge(chain)
     assert await reason(judging, 105) is None

@@ -280,7 +280,7 @@ def test_a_flood_of_answers_drowns_neither_the_clock_nor_what_became_of_own_effe
     assert made.dropped == 6
 
 
-def test_one_operator_s_flood_crowds_out_nobody_else() -> None:
+def test_flood_from_one_operator_does_not_drop_other_operators_messages() -> None:
     made = driver(session())
     while not made.dropped:
         made.put(AttestationReceived(samples.attestation(0, bytes(16_384))))

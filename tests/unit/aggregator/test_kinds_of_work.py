@@ -172,7 +172,7 @@ def test_what_others_refuse_is_given_up_after_a_day() -> None:
     assert 20 * 3_600 < now < 30 * 3_600
 
 
-def test_what_fails_only_when_it_costs_is_soon_given_up_but_not_within_minutes() -> None:
+def test_paid_failures_exhaust_retries_after_at_least_ten_minutes() -> None:
     progress, now = RetryState(0.0, DELIVERY_RETRY_POLICY), 0.0
     for _ in range(int(DELIVERY_RETRY_POLICY.max_paid_attempts)):
         now = max(now, progress.next_try)

@@ -124,7 +124,7 @@ def test_opening_asks_everybody_with_the_inputs() -> None:
     assert published.message.wanted == ()
 
 
-def test_stake_counts_and_not_heads() -> None:
+def test_quorum_is_weighted_by_stake_not_operator_count() -> None:
     made = session()
     for number in (1, 2, 3, 4):
         assert not of(Certify, attest(made, number)), "four of five operators hold only 60 %"
@@ -241,7 +241,7 @@ def test_two_digests_by_one_operator_in_one_slot_are_a_conflict() -> None:
     assert whole(made).rejections[samples.OPERATORS[0]] is Reason.CONFLICTING
 
 
-def test_an_operator_cannot_fill_the_memory() -> None:
+def test_digests_stored_per_operator_are_bounded() -> None:
     made = session()
     notes = [of(RecordProblem, attest(made, 0, b"%d" % n)) for n in range(20)]
     assert notes[-1][0].reason is Reason.FLOODING

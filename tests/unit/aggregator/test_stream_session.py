@@ -89,7 +89,7 @@ def certified(made: PhaseSession, effects: tuple[Any, ...], now: float) -> tuple
     return made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures)), now)
 
 
-def test_a_stranger_s_stream_is_not_worked() -> None:
+def test_unsponsored_stream_is_declined() -> None:
     made = session(is_declined=True)
     (note,) = made.receive(SessionOpened(), 0.0)
     assert note.reason is Reason.STREAM_DECLINED

@@ -69,6 +69,6 @@ def test_keeps_the_stream_that_another_aggregator_has_just_created() -> None:
         (10077, "write 1.blk: no space left on device", Reason.BUS_FULL),
     ],
 )
-def test_only_lack_of_room_is_bus_full(code: int, description: str, reason: Reason) -> None:
+def test_only_storage_exhaustion_is_reported_as_bus_full(code: int, description: str, reason: Reason) -> None:
     error = nats.js.errors.ServiceUnavailableError(code=503, err_code=code, description=description)
     assert reason_of(error) is reason

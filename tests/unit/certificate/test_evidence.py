@@ -55,7 +55,7 @@ def test_an_operator_is_not_framed_with_another_s_signature(table: AnyTable) -> 
 
 
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
-def test_signatures_of_two_slots_prove_nothing(table: AnyTable) -> None:
+def test_signatures_for_different_slots_are_not_evidence(table: AnyTable) -> None:
     evidence = equivocation(table=table)
     for slot in elsewhere(samples.SLOT):
         assert is_void(replace(evidence, second=stated(0, b"other", slot, table))), slot
@@ -116,7 +116,7 @@ def _flipped(place: int) -> bytes:
 
 @settings(max_examples=150)
 @given(forgeries())
-def test_nothing_made_of_one_honest_signature_is_proof(forged: Statement) -> None:
+def test_evidence_forged_from_one_honest_signature_is_invalid(forged: Statement) -> None:
     key = key_of(samples.TABLE, samples.OPERATORS[0])
     evidence = Equivocation(samples.OPERATORS[0], samples.SLOT, samples.SET, key, HONEST, forged)
     assert is_void(evidence)

@@ -203,7 +203,7 @@ def test_a_block_by_number_is_voted_on(claims: dict[str, str]) -> None:
     among(three, 2, scenario)
 
 
-def test_an_old_block_is_not_taken_for_the_latest_while_an_endpoint_is_slow() -> None:
+def test_stale_block_is_not_accepted_as_head_while_an_endpoint_is_slow() -> None:
     three = nodes(3)
     three[0].head, three[2].takes_s = 5, 2 * STRAGGLER_GRACE_S
 
@@ -235,7 +235,7 @@ LOG = {
         {},
     ],
 )
-def test_the_first_endpoint_chooses_no_field_of_a_log(answer: Any) -> None:
+def test_first_endpoint_cannot_alter_any_log_field(answer: Any) -> None:
     three = nodes(3)
     three[0].logs, three[1].logs, three[2].logs = answer, [LOG], [LOG | {"blockTimestamp": "0x1"}]
 
@@ -340,7 +340,7 @@ def test_a_negative_fee_or_another_sender_is_no_vote_for_a_receipt(lie: dict[str
     among(three, 2, scenario)
 
 
-def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
+def test_receipt_is_accepted_once_an_endpoint_quorum_agrees() -> None:
     def receipt(data: str) -> dict[str, Any]:
         place = {"transactionHash": "0x5", "from": "0x11", "blockHash": "a9", "blockNumber": "0x9"}
         return place | {
@@ -371,7 +371,7 @@ def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
         ((100, None, None), None),
     ],
 )
-def test_a_block_is_finalized_once_a_quorum_says_so(
+def test_block_is_finalized_once_an_endpoint_quorum_agrees(
     claims: tuple[int | None, ...], agreed: int | None
 ) -> None:
     three = nodes(3)
@@ -561,7 +561,7 @@ def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
 
 
 @given(st.lists(st.sampled_from(["truth", "lie", "silence", "revert"]), min_size=3, max_size=5))
-def test_what_is_believed_is_what_more_than_half_say(says: list[str]) -> None:
+def test_pool_returns_only_the_majority_response(says: list[str]) -> None:
     found = [
         Node(f"http://node-{index}", answer=one, fails=one == "silence") for index, one in enumerate(says)
     ]

@@ -283,7 +283,7 @@ def test_folding_what_is_delivered_gives_the_canonical_chains_events(changes: li
 
 @settings(max_examples=50)
 @given(CHANGES, st.lists(st.tuples(st.integers(0, 40), st.sampled_from([0.0, 0.1, 1.0, 60.0])), min_size=1))
-def test_whatever_is_announced_decides_when_to_look_and_nothing_else(
+def test_arbitrary_head_notifications_do_not_change_delivered_events(
     changes: list[tuple[str, int]], announced: list[tuple[int, float]]
 ) -> None:
     async def announce() -> AsyncGenerator[BlockNumber, None]:

@@ -103,7 +103,7 @@ def test_an_endpoint_that_is_late_with_an_announced_block_is_soon_asked_again() 
     assert len(chain.asked_at) < 7 * len(delays)
 
 
-def test_without_announcements_it_polls_as_usual_and_subscribes_again() -> None:
+def test_failed_subscription_falls_back_to_polling_and_resubscribes() -> None:
     chain = Chain()
 
     async def fail_for_a_while() -> None:

@@ -68,7 +68,7 @@ def played(
     run_simulated(main, 0)
 
 
-def test_strangers_end_at_half_the_limit_those_who_pay_at_the_limit_and_creators_nowhere() -> None:
+def test_budget_caps_third_parties_at_half_payers_in_full_and_exempts_creators() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await sender.send(closing(1), Cause.STRANGER)
         assert sender.spending.third_party_wei == COST

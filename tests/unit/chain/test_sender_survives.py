@@ -162,7 +162,7 @@ def through(
 
 @settings(max_examples=150)
 @given(SCHEDULES, st.tuples(*[st.sampled_from([0.0, 1.0, 9.0, 20.0])] * 3), st.integers(0, 2**16))
-def test_whatever_happens_each_call_is_brought_about_once_and_no_nonce_is_left_behind(
+def test_each_call_succeeds_once_without_nonce_gaps_under_any_fault(
     schedule: list[tuple[float, Happening]], starts: tuple[float, ...], seed: int
 ) -> None:
     model = through(schedule, starts, seed)
@@ -306,7 +306,7 @@ def test_a_certificate_that_was_just_mined_is_not_taken_for_pointless() -> None:
     played(scenario)
 
 
-def test_no_fee_above_the_cap_is_offered_and_it_goes_on_by_itself() -> None:
+def test_sender_never_exceeds_the_fee_cap_and_resumes_when_fees_drop() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         model.base_fee_wei = (CAP_GWEI + 1) * GWEI
         with pytest.raises(ChainError) as refused:
@@ -322,7 +322,7 @@ def test_no_fee_above_the_cap_is_offered_and_it_goes_on_by_itself() -> None:
     played(scenario)
 
 
-def test_a_day_s_budget_is_not_exceeded_and_the_next_day_has_its_own() -> None:
+def test_daily_budget_is_enforced_and_resets_the_next_day() -> None:
     cost = GAS * 5 // 4 * 2_100_000_000
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:

@@ -27,7 +27,7 @@ def test_every_form_of_a_signature_is_normalized(parity: int) -> None:
         assert normalize_signature(other) == other
 
 
-async def test_junk_for_one_account_costs_bounded_calls_and_hides_no_other() -> None:
+async def test_invalid_approvals_for_one_account_cost_bounded_calls_and_block_no_other() -> None:
     called: list[Address] = []
 
     async def check(_digest: Digest, account: Address, signature: bytes) -> bool:

@@ -15,7 +15,7 @@ USER = 10_001
 READ_PARENT = "tr '\\0' '\\n' < /proc/$PPID/environ; true"
 
 
-def test_the_avs_s_code_cannot_read_what_a_container_was_started_with() -> None:
+def test_handler_code_cannot_read_the_container_s_initial_environment() -> None:
     """With `password_env` that is a key's password, and tini, as which every container begins, has it to the end."""
     tini = shutil.which("tini")
     if tini is None or os.geteuid() != 0:

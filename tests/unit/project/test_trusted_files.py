@@ -37,7 +37,7 @@ def refused(caught: pytest.ExceptionInfo[ConfigError], path: Path, allow: Path) 
     assert f"`hourglass trust {allow}`" in caught.value.detail
 
 
-def test_a_project_of_another_user_is_not_run_until_it_is_allowed_once(
+def test_project_owned_by_another_user_is_rejected_until_trusted(
     below: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shared = below.parent
@@ -102,7 +102,7 @@ def test_a_service_may_run_as_another_user_than_its_code_and_addresses_belong_to
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can give a file to another user")
-def test_money_does_not_go_where_another_user_says_in_a_folder_above(code: Path) -> None:
+def test_parent_project_file_owned_by_another_user_is_rejected(code: Path) -> None:
     said = code.parents[1] / "hourglass.yaml"
     os.chown(said, 12_345, 12_345)
     with pytest.raises(ConfigError) as caught:

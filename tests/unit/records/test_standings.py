@@ -240,7 +240,7 @@ def test_ticks_are_counted_beside_the_phase_by_the_values_that_the_series_has() 
 
 
 @given(st.data(), attempts())
-def test_forged_answers_change_nothing(data: st.DataObject, one: PhaseAttempt) -> None:
+def test_forged_responses_do_not_change_participation(data: st.DataObject, one: PhaseAttempt) -> None:
     real = data.draw(honest(one.table))
     forgeries: dict[Message, int] = {}
     for _ in range(data.draw(st.integers(1, 4))):
@@ -251,7 +251,7 @@ def test_forged_answers_change_nothing(data: st.DataObject, one: PhaseAttempt) -
 
 
 @given(st.data(), attempts())
-def test_what_anybody_may_claim_changes_no_share(data: st.DataObject, one: PhaseAttempt) -> None:
+def test_unauthenticated_messages_do_not_change_reward_shares(data: st.DataObject, one: PhaseAttempt) -> None:
     real = data.draw(honest(one.table))
     claims = {refused(data.draw(members), one.table): data.draw(times), REQUEST: data.draw(times)}
     before, after = (compute_scores(judged(one, said).participations) for said in (real, {**claims, **real}))

@@ -254,7 +254,7 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         assert "is paused" in await said()
 
 
-async def test_a_start_costs_an_aggregator_nothing_and_the_owner_no_more_than_its_gas(
+async def test_start_reimburses_the_aggregator_for_no_more_than_its_gas(
     shared_chain: SharedChain,
 ) -> None:
     async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):

@@ -62,7 +62,7 @@ def test_the_shell_completes_what_is_known_near_by_and_is_silent_about_the_rest(
     assert completed(*words, cwd=near) == offered
 
 
-def test_no_word_is_offered_that_a_shell_would_run(near: Path) -> None:
+def test_completions_contain_no_shell_metacharacters(near: Path) -> None:
     """Bash inserts what is offered, and zsh evaluates it."""
     names = (
         "anna",
@@ -90,7 +90,7 @@ def test_no_word_is_offered_that_a_shell_would_run(near: Path) -> None:
     ]
 
 
-def test_only_servers_of_networks_that_are_named_or_allowed_are_asked(near: Path) -> None:
+def test_completion_queries_only_explicit_or_trusted_networks(near: Path) -> None:
     execution = "0x" + "ab" * 32
     with chain_with(execution) as (url, asked):
         network = near / ".hourglass" / "network.yaml"

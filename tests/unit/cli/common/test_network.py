@@ -145,7 +145,7 @@ IN_CHAIN = {
     [(name, f"{TEXT}{line}\n") for name, line in SECRETS.items()]
     + [(name, TEXT.replace("}", f", {more}}}")) for name, more in IN_CHAIN.items()],
 )
-def test_a_network_that_was_found_brings_no_secret_from_elsewhere_until_it_is_allowed(
+def test_discovered_network_file_cannot_load_outside_secrets_until_trusted(
     setting: str, text: str, near_by: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(near_by / "settings"))
@@ -193,7 +193,7 @@ def test_a_network_that_was_found_may_name_what_lies_beside_it(near_by: Path) ->
     assert load_network(None).key is not None
 
 
-def test_links_in_somebody_s_project_bring_no_secret_either(near_by: Path) -> None:
+def test_symlinks_in_an_untrusted_project_cannot_load_outside_secrets(near_by: Path) -> None:
     """The reader's own `.env` lies beside the file that the link leads to."""
     (near_by / ".env").write_text("secret")
     (near_by / "network.yaml").write_text(f"{TEXT}token_file: {near_by}/.env\n", "utf-8")

@@ -233,7 +233,7 @@ def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
     assert len(play(story).sent) == 2
 
 
-def test_a_failing_consumer_delays_no_other_result_and_is_served_once_mended() -> None:
+def test_failing_consumer_delays_no_other_result_and_is_retried_until_fixed() -> None:
     async def story(chain: Chain) -> None:
         chain.trouble = lambda arguments: (
             DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "busy") if arguments.number == 1 else None
@@ -288,7 +288,7 @@ def test_an_endpoint_that_fails_and_a_mistake_of_ours_cost_time_only(error: Exce
     assert logs
 
 
-def test_strangers_results_wait_for_the_creator_s_and_are_given_up_without_an_alert() -> None:
+def test_third_party_results_have_lower_priority_and_are_dropped_without_an_alert() -> None:
     async def story(chain: Chain) -> None:
         chain.complete(1)
         await asyncio.sleep(30)

@@ -280,7 +280,7 @@ def test_operators_are_asked_once_a_result_is_as_final_as_its_author_wants_it() 
     assert play(story).delivered == [1]
 
 
-def test_by_default_operators_are_asked_once_the_result_is_finalized() -> None:
+def test_report_signatures_are_requested_after_finality_by_default() -> None:
     async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE, confirmations=UNTIL_FINALIZED)
         home.complete(1)

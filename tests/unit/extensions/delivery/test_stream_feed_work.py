@@ -133,7 +133,7 @@ def test_the_second_steps_in_after_a_turn_also_if_the_price_wavers() -> None:
     assert 25 <= later <= 26
 
 
-def test_a_creator_whom_the_settings_do_not_name_costs_no_gas() -> None:
+def test_feed_of_a_creator_outside_the_allowlist_is_not_updated() -> None:
     scene = Scene(creator=STRANGER)
     play(scene, lambda: scene.stream(*range(100_000, 300_000, 1_000)))
     assert not scene.updates

@@ -99,7 +99,7 @@ async def test_a_schedule_that_no_endpoint_can_answer_for_hides_no_other() -> No
     assert sum(contract.asked) == len(found), "it is not tried each time"
 
 
-async def test_many_such_schedules_cost_a_limited_number_of_requests() -> None:
+async def test_schedules_with_failing_reads_cost_a_bounded_number_of_requests() -> None:
     contract = of(*(made(number, STRANGER, 1) for number in range(1, 1_000)), costly=range(1, 1_000, 2))
     await contract.listed().poll()
     assert len(contract.asked) <= 3 * MAX_FAILED_REQUESTS

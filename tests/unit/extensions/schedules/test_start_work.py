@@ -267,7 +267,7 @@ def test_a_flood_of_events_for_one_schedule_delays_no_other(owner: Address) -> N
     assert happen[quiet.schedule][0] in contract.started
 
 
-def test_a_stranger_with_many_rich_schedules_pushes_no_creator_out() -> None:
+def test_many_funded_third_party_schedules_do_not_displace_a_creator_s_schedule() -> None:
     rich = [for_events(numbered(1 + number), STRANGER, wei=ETHER) for number in range(2 * MAX_WATCHED)]
     own = for_events(numbered(1_000), wei=1)
     contract = Contract([*rich, own], {own.schedule: events(own.schedule, 1)})
@@ -279,7 +279,7 @@ def test_a_stranger_with_many_rich_schedules_pushes_no_creator_out() -> None:
 @pytest.mark.parametrize(
     ("owner", "resting"), [(STRANGER, STRANGER), (OTHER, numbered(1))], ids=["a stranger", "the creator"]
 )
-def test_a_stranger_whose_starts_fail_on_the_chain_rests_ever_longer_with_all_schedules(
+def test_reverted_third_party_starts_back_off_exponentially_per_owner(
     owner: Address, resting: Address
 ) -> None:
     """A workflow's creator has no reason to: there it is other aggregators that were faster."""
