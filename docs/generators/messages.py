@@ -71,7 +71,7 @@ def _describe_schema(schema: Shape | Mapping[str, Any]) -> str:
         case {"items": Shape() as item, "maxItems": maximum}:
             return f"list of up to {maximum:,}: {_type(item)}"
         case {"items": list() as parts}:
-            return f"[{', '.join(_item(one) for one in parts)}]"
+            return f"[{', '.join(_item(part) for part in parts)}]"
     raise ValueError(f"cannot describe the schema {schema}: add a case for it")
 
 

@@ -52,7 +52,7 @@ TRANSPORT_ERRORS = (
     RecursionError,
 )
 """Exceptions that web3.py providers raise when a response is missing or unreadable."""
-DEFAULT_MIDDLEWARE = tuple(one for one, _ in RequestManager.get_default_middleware())
+DEFAULT_MIDDLEWARE = tuple(middleware for middleware, _ in RequestManager.get_default_middleware())
 """web3.py's default middleware, which is bypassed: it requests the chain ID with every call, and rejects blocks of
 proof-of-authority chains.
 """
