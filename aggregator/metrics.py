@@ -155,7 +155,7 @@ DECIDED, UNDECIDED = "decided", "undecided"
 
 
 class MonitoredAttempt(Protocol):
-    """The monitoring view of a phase attempt or task. Implemented by `Driver`."""
+    """The monitoring view of a phase attempt or task. Implemented by `SessionDriver`."""
 
     @property
     def session(self) -> PhaseSession:

@@ -123,7 +123,7 @@ class SessionDependencies:
 
 @dataclass(slots=True)
 class SessionDriver:
-    """Runs one session. The node starts `run`, sends events with `put` (`Opened` first), and ends it with `close`."""
+    """Runs one session. The node starts `run`, sends events with `put` (`SessionOpened` first), then calls `close`."""
 
     session: PhaseSession
     edges: SessionDependencies

@@ -36,7 +36,7 @@ class OperatorSigner(Protocol):
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """The public key for each operator set, in the format of `key_in` in `hourglass.certificate.certification`.
+        """The public key for each operator set, in the format of `certificate.certification.registered_key`.
 
         Empty for a remote signer, whose keys can change at any time.
         """

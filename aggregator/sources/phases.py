@@ -188,7 +188,7 @@ class PhaseSource:
     def _cached_start(
         self, started: PhaseStarted, phase: PhaseDefinition, workflow: RegisteredWorkflow
     ) -> AttemptStart | None:
-        """Return what `_view` would read, if events and cached data suffice, otherwise None.
+        """Return what `_read_start` would read, if events and cached data suffice, otherwise None.
 
         Phases with proposals always need a fresh read, because agents check the proposer against the latest allowlist.
         For submission alone, a stale rotation order is harmless.

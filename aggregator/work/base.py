@@ -106,7 +106,7 @@ class Work(ABC, Generic[D]):
     # ── Chain event hooks ─────────────────────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
-        """Reset all state derived from events. See `Follower` for this method and the next four."""
+        """Reset all state derived from events. See `EventSubscriber` for this method and the next four."""
 
     def add(self, logged: Any) -> None:
         """Apply one chain event."""

@@ -39,7 +39,7 @@ class EventContract(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class AllEvents:
-    """Merges the events of the state machine and other contracts for a watcher. Implements `watcher.Followed`."""
+    """Merges the events of the state machine and other contracts for a watcher. Implements `watcher.EventSource`."""
 
     chain: Chain
     others: tuple[EventContract, ...] = ()

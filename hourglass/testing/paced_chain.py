@@ -25,7 +25,7 @@ class PacedEvent(NamedTuple):
 
 @dataclass(slots=True)
 class PacedChain:
-    """A `watcher.Followed` that counts its requests. Block `start` is made at loop time 0."""
+    """A `watcher.EventSource` that counts its requests. Block `start` is made at loop time 0."""
 
     block_s: float
     start: int = 0

@@ -22,7 +22,7 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_REWIND_BLOCKS = 256
-"""The minimum reorg depth that event followers can undo. `block_time.REWIND` gives a greater depth on fast chains."""
+"""The minimum reorg depth that event followers can undo. `block_time.MAX_REWIND_SPAN` is deeper on fast chains."""
 
 
 @dataclass(frozen=True, slots=True)

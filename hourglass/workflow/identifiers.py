@@ -28,7 +28,7 @@ ChainTime = NewType("ChainTime", int)
 """A block timestamp in Unix seconds. All deadlines use this clock."""
 BlockNumber = NewType("BlockNumber", int)
 SETTLED_DEPTH = 64
-"""The minimum depth at which blocks are safe to read by number. `block_time.SETTLED` is deeper on fast chains."""
+"""The minimum depth at which reading blocks by number is safe. `block_time.SETTLED_SPAN` is deeper on fast chains."""
 BasisPoints = NewType("BasisPoints", int)
 """A share in hundredths of a percent, from 0 to 10,000."""
 StakeWeight = NewType("StakeWeight", int)

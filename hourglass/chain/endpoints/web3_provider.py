@@ -68,7 +68,7 @@ SILENT_LOGGER.propagate = False
 
 @dataclass(slots=True)
 class Web3Requests:
-    """Adapts an AsyncWeb3 instance to the `Requests` interface. Connects or reconnects on demand."""
+    """Adapts an AsyncWeb3 instance to the `RpcConnection` interface. Connects or reconnects on demand."""
 
     w3: AsyncWeb3[Any]
     timeout_s: float

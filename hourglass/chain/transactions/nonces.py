@@ -277,7 +277,7 @@ class NonceTracker:
     def should_defer(self, call: Call, now: float) -> bool:
         """Return True to wait for another sender's pending transaction that makes this call redundant.
 
-        The wait is limited to `patience_s`, because that transaction may never be mined.
+        The wait is limited to `fee_bump_after_s`, because that transaction may never be mined.
         """
         recent = now - 10 * self.fee_bump_after_s
         self._deferred = [entry for entry in self._deferred if entry[1] > recent][-MAX_REMEMBERED_NONCES:]

@@ -61,7 +61,7 @@ class Counts:
 class EconomicInvariantChecker:
     """Checks economic invariants: insurance and schedule solvency, and which results the CRE receiver accepts.
 
-    `broken` is called with a description of each violation.
+    `report_violation` is called with a description of each violation.
     """
 
     report_violation: Callable[[str], None]
