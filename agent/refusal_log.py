@@ -33,7 +33,7 @@ class RefusalLog:
         times = self.repeated.times((reason, phase_key))
         if not times:
             return
-        # Reasons that are nobody's fault, such as a condition that does not hold yet, are logged at info level.
+        # Reasons with no party at fault, such as a condition that does not hold yet, are logged at info level.
         write_log = log.info if reason.fault is Fault.NOBODY else log.warning
         write_log(
             reason.summary,

@@ -66,7 +66,7 @@ class AggregatorConfig(StrictModel):
     chains: tuple[OtherChainConfig, ...] = ()
     """Destination chains to which the aggregator relays cross-chain reports."""
     deliver_unpaid: bool = True
-    """Whether to deliver results to consumer contracts when the gas is not reimbursed."""
+    """If true, deliver results to consumer contracts when the gas is not reimbursed."""
     feeds_of: tuple[ChecksummedAddress, ...] = ()
     """Allowlist of workflow creators whose stream feeds (`deliver_to`) this aggregator updates. The aggregator pays the
     gas on every chain and is not reimbursed.

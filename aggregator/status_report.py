@@ -98,7 +98,7 @@ class NodeReport:
     def cause_of(self, label: str, value: str) -> HourglassError | None:
         """Return the latest recorded reason why an operator did not sign, for alerts. Other labels return None.
 
-        The operator's free-text detail is omitted, so that untrusted text does not reach whoever is paged.
+        The operator's free-text detail is omitted, so that untrusted text does not reach the on-call engineer.
         """
         if label != "operator":
             return None

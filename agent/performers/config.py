@@ -23,7 +23,7 @@ class ContainerConfig(StrictModel):
     processes: int = Field(default=512, ge=1)
     """Maximum number of processes and threads in the container."""
     writable: bool = False
-    """Whether the container may write to its root file system. It may always write to /tmp."""
+    """If true, the container may write to its root file system. It may always write to /tmp."""
 
     @field_validator("image")
     @classmethod

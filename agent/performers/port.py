@@ -39,7 +39,7 @@ class PerformerCall:
     operator: Address
     deadline: ChainTime
     kind: ContractKind = ContractKind.PHASE
-    """Whether the call is for a phase or a TaskMailbox task. A task's only input is `payload`, and `execution_id` is
+    """The kind of call: a phase or a TaskMailbox task. A task's only input is `payload`, and `execution_id` is
     its hash.
     """
     awaited: SeenEvent | None = None

@@ -530,8 +530,8 @@ class ResponseCollector:
     def _should_fail_over_early(self, current: Round, now: float) -> bool:
         """True if round 1 should begin early, which agents accept.
 
-        Either operators cannot sign round 0 because they signed another value speculatively, or nobody has proposed a
-        stream's tick in time.
+        Either operators cannot sign round 0 because they signed another value speculatively, or no leader has proposed
+        a stream's tick in time.
         """
         if not current and Reason.RESULT_SIGNED in self.rejections.values():
             return self.is_quorum_unreachable

@@ -25,7 +25,7 @@ KEYS = {
     aggregator_consumer(AGGREGATOR): "UAYS3JMH57MAKRC7DV2ODUPH5DVTETQ3KXHYLFYKIJME4L3OBOD4UTT7",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
-"""Example public keys. Nobody holds their seeds, so an unchanged copy of the files grants access to nobody."""
+"""Example public keys. No one holds their seeds, so an unchanged copy of the files grants no access."""
 
 
 def pages() -> dict[str, Callable[[], str]]:

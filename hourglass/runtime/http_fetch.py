@@ -23,7 +23,7 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     data: bytes | None = None
     use_proxy: bool = True
-    """Whether `http_proxy`, `https_proxy` and `no_proxy` apply."""
+    """If True, `http_proxy`, `https_proxy` and `no_proxy` apply."""
 
 
 class HttpStatusError(OSError):

@@ -59,7 +59,7 @@ def secrets_in_urls(text: str) -> Iterator[Secret]:
     """Yield the credentials of each URL in the text: its user info, and keys in its path and query."""
     for url in URL.findall(text):
         rest = url.partition("://")[2]
-        # Not `urlsplit`: passwords often have a slash that nobody has encoded.
+        # Not `urlsplit`: passwords often contain a slash that is not percent-encoded.
         if user_info := re.match(r"([^/:@]*:(?!\d+/).*|[^/:@]+)@", rest):
             user, _, password = user_info[1].partition(":")
             parts = (user_info[1], password) if password else (user,) if _is_opaque(user) else ()

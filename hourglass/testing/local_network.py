@@ -72,12 +72,12 @@ class NetworkPlan:
     """The block time in seconds after startup. None mines each transaction immediately."""
     bus_port: int | None = None
     secured: bool = False
-    """Whether the bus uses TLS, keys and permissions."""
+    """If True, the bus uses TLS, keys and permissions."""
     api_port: int = 0
     collector: str | None = None
     """The URL to which all nodes send traces."""
     reload: bool = False
-    """Whether operators load changed handlers automatically."""
+    """If True, operators load changed handlers automatically."""
     endpoint: Literal["http", "ws", "ipc"] = "http"
     """The transport over which nodes connect to the chain."""
 

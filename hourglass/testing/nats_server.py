@@ -58,7 +58,7 @@ class NatsServer:
     folder: Path
     port: int
     secured: bool = False
-    """Whether the server uses the configuration that `hourglass bus init` wrote to `folder`."""
+    """True if the server uses the configuration that `hourglass bus init` wrote to `folder`."""
     limits: str = ""
     """Additional JetStream settings."""
     more: str = ""

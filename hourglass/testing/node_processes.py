@@ -63,7 +63,7 @@ class NodeProcess:
 
     @property
     def running(self) -> bool:
-        """Whether the node's process is running."""
+        """True if the node's process is running."""
         return self.process is not None and self.process.returncode is None
 
     async def stop(self, at_once: bool = False) -> None:

@@ -62,7 +62,7 @@ class RemoteNetworkPlan:
     console_token: str | None = None
     """The access token of the aggregators' web consoles. Without a token, other hosts cannot open the consoles."""
     on_one_machine: bool = False
-    """Whether all nodes run on this machine and read their files from the output folder."""
+    """True if all nodes run on this machine and read their files from the output folder."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 The script sends transactions to which the service reacts:
 
     async def play(chain: LocalChain) -> None:
-        chain.say("Somebody empties the vault.")
+        chain.say("An attacker empties the vault.")
         await chain.send(VAULT, "withdraw(uint256)", 15, sender=3)
         await chain.until(VAULT, "paused()(bool)")
 

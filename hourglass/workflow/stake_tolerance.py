@@ -11,7 +11,7 @@ from hourglass.workflow.reducers import ALL_BPS
 
 
 class MovedBy(Enum):
-    """What it takes to manipulate a result. The values appear in the JSON output of `hourglass workflow validate`."""
+    """The means needed to manipulate a result. Values appear in the JSON output of `hourglass workflow validate`."""
 
     SHARE = "share of stake"
     ANY_STAKE = "any stake"

@@ -64,7 +64,7 @@ class Facts:
     results: tuple[bytes, ...]
     """Each dependency's result, in order."""
     present: tuple[bool, ...]
-    """Whether each dependency has a result."""
+    """One flag per dependency, True if the dependency has a result."""
 
     def __post_init__(self) -> None:
         if not len(self.dependencies) == len(self.results) == len(self.present):

@@ -20,7 +20,7 @@ contracts/src/libraries/GasPrices.sol.
 
 
 class Cause(Enum):
-    """Who caused a transaction. This determines which spending limits apply."""
+    """The party that caused a transaction, which determines which spending limits apply."""
 
     CREATOR = "creator"
     """The workflow's creator, or an account that the creator sponsors."""

@@ -105,7 +105,7 @@ async def _send_upgrade(payer: Payer, plan: UpgradePlan, call: CallContract) -> 
     block = await payer.chain.block(receipt.block)
     implementation = None if block is None else await current_implementation(payer.chain, block)
     if implementation != plan.then:
-        detail = f"In block {receipt.block} the implementation is {implementation}. Somebody else may have upgraded."
+        detail = f"In block {receipt.block} the implementation is {implementation}. Another account may have upgraded."
         raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {"upgraded in block": receipt.block, "transaction": "0x" + receipt.tx_hash.hex()}
 

@@ -127,7 +127,7 @@ RULES = (
     Rule(
         "HourglassTableGoingStale",
         (MetricSeries("hourglass_aggregator_table_stale_timestamp_seconds") - Now() < 6 * HOUR_S)
-        # Alert only if phases ran in the last hour. Otherwise a stale table affects nobody.
+        # Alert only if phases ran in the last hour. Otherwise a stale table has no effect.
         & Ignoring(
             Increase(MetricSeries("hourglass_aggregator_phases_total"), HOUR_S) > 0,
             ("operator_set", "outcome"),

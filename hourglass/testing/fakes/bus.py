@@ -50,9 +50,9 @@ class Link:
     """
 
     can_send: bool = True
-    """Whether the node's messages reach the hub."""
+    """True if the node's messages reach the hub."""
     can_receive: bool = True
-    """Whether the hub's messages, including publish acknowledgements, reach the node."""
+    """True if the hub's messages, including publish acknowledgements, reach the node."""
     delay_s: tuple[float, float] = (0.0, 0.0)
     """Shortest and longest delay of a delivery."""
 
@@ -114,7 +114,7 @@ class MemoryHub:
 
     @property
     def up(self) -> bool:
-        """Whether the hub is running. Set to False to simulate an outage."""
+        """True if the hub is running. Set to False to simulate an outage."""
         return self._up
 
     @up.setter

@@ -62,7 +62,7 @@ class MemoryConsumer:
     gas: int = DEFAULT_CONSUMER_GAS
     """The gas that a call uses. With a lower gas limit, the call reverts without revert data."""
     is_receiver: bool = False
-    """Whether the consumer is a Chainlink CRE receiver, for which `Deliveries` checks the initiator and result order.
+    """True if the consumer is a Chainlink CRE receiver, for which `Deliveries` checks the initiator and result order.
     """
 
 

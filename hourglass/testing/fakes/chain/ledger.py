@@ -103,7 +103,7 @@ class Ledger:
     supports_batches: bool = True
     """False simulates a state machine of an older release, without `batch`."""
     drop_transactions: bool = False
-    """Whether to accept transactions and then silently drop them, as a full mempool does."""
+    """If True, accept transactions and then silently drop them, as a full mempool does."""
     base_fee_wei: int = BASE_FEE_WEI
     balance_wei: int = 10_000 * 10**18
     """The balance reported for every account. Gas is never deducted."""
