@@ -304,7 +304,7 @@ def test_upgrade_replaces_scripts_adds_what_is_new_and_leaves_what_is_yours(
     assert "newer" in (project.folder / ".devkit" / "scripts" / "call").read_text("utf-8")
     assert (project.folder / "docs" / "new.md").read_text("utf-8") == "new"
     assert (project.folder / "workflow.py").read_text("utf-8") == "mine = True\n"
-    assert "stays: ./workflow.py" in finished.stderr
+    assert "differs from the template: ./workflow.py" in finished.stderr
 
 
 def test_upgrade_of_no_project_is_refused(tmp_path: Path) -> None:
