@@ -37,6 +37,9 @@ extra_javascript:
   # `make site` copies this file from node_modules. Without it, the theme loads Mermaid from a CDN.
   - assets/mermaid.js
 
+hooks:
+  - docs/mkdocs_hooks.py
+
 plugins:
   - search
 

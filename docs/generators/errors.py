@@ -9,7 +9,7 @@ from itertools import groupby
 from pathlib import Path
 
 from generators import notices
-from generators.prose import NOTE, linked, table
+from generators.prose import NOTE, table
 from generators.solidity import CustomError, Parameter, parse_errors
 from hourglass.chain.contract_errors import reason_of
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -211,7 +211,7 @@ def _table(errors: Iterable[CustomError], files_by_rule: dict[str, list[str]]) -
                 f"`{error.declaration}`<br>`{error.selector}`",
                 _meaning(error),
                 _reasons(error),
-                ", ".join(map(linked, files_by_rule.get(error.name, ()))) or "–",
+                ", ".join(f"`{path}`" for path in files_by_rule.get(error.name, ())) or "–",
             )
             for error in errors
         ),

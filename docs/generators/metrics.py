@@ -34,10 +34,7 @@ def page() -> str:
         lines += table(("metric", "type", "labels", "meaning"), rows)
     lines += [
         "## Alerts\n",
-        (
-            "[alerts.yaml](../../deploy/monitoring/alerts.yaml) defines these alert rules, each with a suggested "
-            "remedy.\n"
-        ),
+        ("`deploy/monitoring/alerts.yaml` defines these alert rules, each with a suggested remedy.\n"),
         *table(("alert", "severity", "condition", "must hold for"), map(_alert, RULES)),
     ]
     return "\n".join(lines)

@@ -17,8 +17,3 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> list[str]:
 
 def _cell(value: object) -> str:
     return str(value).replace("|", "\\|").replace("\n", "<br>")
-
-
-def linked(module_file: str) -> str:
-    """Return a Markdown link from a page in docs/reference to a file in the repository."""
-    return f"[{module_file.rpartition('/')[2]}](../../{module_file})"
