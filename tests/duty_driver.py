@@ -68,11 +68,11 @@ class Operator:
         self.reported: list[Rejection] = []
         self.outcomes = {
             "recall": SignedBefore(None, ()),
-            "look": found,
-            "judge": ConditionMet(),
-            "work": b"result",
+            "read_snapshot": found,
+            "evaluate_condition": ConditionMet(),
+            "run_handler": b"result",
             "reduce": (8).to_bytes(32, "big"),
-            "verify": True,
+            "verify_tick_signatures": True,
             "observe": self._observation,
             "attest": self._attestation,
             **outcomes,

@@ -95,7 +95,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
                 f"A task is spinning without letting virtual time advance, at {self._now:.3f} s."
             )
         # Shuffle the ready callbacks, since programs must not rely on asyncio's FIFO order.
-        ready = self._executable_transactions  # type: ignore[attr-defined]
+        ready = self._ready  # type: ignore[attr-defined]
         if len(ready) > 1:
             shuffled = list(ready)
             self._random.shuffle(shuffled)

@@ -314,7 +314,7 @@ async def test_the_agent_s_environment_does_not_reach_the_handlers(
     monkeypatch.setenv("OPERATOR_PASSWORD", "hidden")
     performer = await start(GIVEN="1")
     names = (await performer.perform(work(performer, "secrets"), TIMEOUT_S)).decode().split(",")
-    assert "GIVEN" in names
+    assert "CONDITION_CACHE" in names
     assert "OPERATOR_PASSWORD" not in names
 
 

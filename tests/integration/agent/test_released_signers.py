@@ -54,7 +54,7 @@ def signer(vouched_at):
     return made
 
 def agent(signer, view, result):
-    return Operator(view, work=result, attest=signer.attest, recall=signer.recall)
+    return Operator(view, run_handler=result, attest=signer.attest, recall=signer.recall)
 
 def show(*agents):
     print([(signed.slot.round, signed.result) for agent in agents for signed in agent.published])

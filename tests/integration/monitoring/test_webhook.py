@@ -56,7 +56,7 @@ class Node:
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("LOOK_S", "RETRY_S", "RETRY_CEILING_S"):
+    for name in ("EVALUATION_INTERVAL_S", "RETRY_S", "MAX_BACKOFF_S"):
         monkeypatch.setattr(watch, name, 0.02)
 
 

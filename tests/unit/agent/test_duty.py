@@ -63,8 +63,8 @@ def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order(
     operator.hears(REQUEST)
     assert operator.steps == [
         ("recall", samples.OBSERVATION_SLOT),
-        ("look", samples.OBSERVATION_SLOT, REQUEST),
-        ("work", REQUEST, found, ConditionMet()),
+        ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST),
+        ("run_handler", REQUEST, found, ConditionMet()),
         ("attest", TO_SIGN),
     ]
     assert operator.published == [TO_SIGN.signed(ME.operator, b"signature")]
@@ -72,13 +72,13 @@ def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order(
 
 def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_reduces_to() -> None:
     found = evidence(PhaseType.COORDINATION)
-    operator = Operator(found, work=b"\x07", reduce=b"\x08")
+    operator = Operator(found, run_handler=b"\x07", reduce=b"\x08")
     operator.hears(REQUEST)
     unsigned = UnsignedObservation(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"\x07")
     assert operator.steps[-1] == ("observe", unsigned)
     operator.hears(PROPOSAL)
     assert operator.steps[-3:] == [
-        ("look", samples.OBSERVATION_SLOT, PROPOSAL),
+        ("read_snapshot", samples.OBSERVATION_SLOT, PROPOSAL),
         ("reduce", PROPOSAL, found),
         ("attest", replace(TO_SIGN, result=b"\x08")),
     ]
@@ -87,21 +87,24 @@ def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_redu
 
 def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> None:
     found, met = evidence(PhaseType.CONDITIONAL), ConditionMet(held_since=object())  # type: ignore[arg-type]
-    operator = Operator(found, judge=met)
+    operator = Operator(found, evaluate_condition=met)
     operator.hears(REQUEST)
-    assert operator.steps[2:4] == [("judge", REQUEST, found), ("work", REQUEST, found, met)]
+    assert operator.steps[2:4] == [
+        ("evaluate_condition", REQUEST, found),
+        ("run_handler", REQUEST, found, met),
+    ]
 
 
 def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_asks() -> None:
     unmet = Rejection(Reason.CONDITION_UNMET, "It waits.")
-    operator = Operator(evidence(PhaseType.CONDITIONAL), judge=unmet)
+    operator = Operator(evidence(PhaseType.CONDITIONAL), evaluate_condition=unmet)
     operator.looks_again = True
     operator.hears(REQUEST)
     operator.hears(REQUEST)
     assert operator.reported == [unmet]
     assert operator.refusals == [Reason.CONDITION_UNMET.code] * 2, "who asks meanwhile is told the same"
-    assert operator.names == ["recall", "look", "judge"]
-    operator.outcomes["look"] = evidence(PhaseType.CONDITIONAL, status=PhaseStatus.COMPLETED)
+    assert operator.names == ["recall", "read_snapshot", "evaluate_condition"]
+    operator.outcomes["read_snapshot"] = evidence(PhaseType.CONDITIONAL, status=PhaseStatus.COMPLETED)
     operator.looks(REQUEST)
     assert operator.reason is Reason.PHASE_NOT_OPEN
     assert len(operator.published) == 2, "it was there in time: nobody need hear that the phase is over"
@@ -129,7 +132,7 @@ def test_after_a_restart_the_journal_answers_attestations_before_the_observation
 
 
 def test_an_aggregator_that_asks_again_hears_that_the_handler_still_runs_and_no_other_does() -> None:
-    operator = Operator(evidence(), work=WAITS)
+    operator = Operator(evidence(), run_handler=WAITS)
     another = replace(REQUEST, aggregator=samples.AGGREGATORS[1].address)
     operator.hears(REQUEST)
     operator.hears(another)
@@ -137,26 +140,26 @@ def test_an_aggregator_that_asks_again_hears_that_the_handler_still_runs_and_no_
     for one in (REQUEST, another):
         operator.hears(one)
     assert operator.refusals == [Reason.STILL_WORKING.code] * 2
-    assert len(operator.did("work")) == 1
+    assert len(operator.did("run_handler")) == 1
 
 
 def test_a_request_that_was_checked_while_another_began_the_work_starts_it_no_second_time() -> None:
-    operator = Operator(WAITS, work=WAITS)
+    operator = Operator(WAITS, run_handler=WAITS)
     slow = operator.hears(replace(REQUEST, payload=b"something else"))
-    operator.outcomes["look"] = evidence()
+    operator.outcomes["read_snapshot"] = evidence()
     operator.hears(REQUEST)
     slow.ends(evidence(inputs_hash=REQUEST.inputs_hash))
     other = operator.hears(REQUEST)
     assert other.step is None
-    assert len(operator.did("work")) == 1
+    assert len(operator.did("run_handler")) == 1
 
 
 def test_a_handler_that_failed_is_run_again_when_asked_again() -> None:
-    operator = Operator(evidence(), work=Rejection(Reason.HANDLER_FAILED, "down"))
+    operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, "down"))
     operator.hears(REQUEST)
     assert operator.refusals == [Reason.HANDLER_FAILED.code]
     operator.hears(REQUEST)
-    assert len(operator.did("work")) == 2
+    assert len(operator.did("run_handler")) == 2
 
 
 def test_a_request_that_wants_others_only_is_left_to_them() -> None:
@@ -170,7 +173,7 @@ def test_a_journal_that_is_slow_is_read_once() -> None:
     first = operator.hears(REQUEST)
     assert operator.hears(REQUEST).step is None
     first.ends(SignedBefore(None, ()))
-    assert operator.names == ["recall", "look", "work", "attest"]
+    assert operator.names == ["recall", "read_snapshot", "run_handler", "attest"]
 
 
 def test_a_journal_that_fails_is_read_again_when_asked_again() -> None:
@@ -188,13 +191,13 @@ def test_while_the_chain_is_read_the_same_question_does_not_have_it_read_again()
     assert operator.hears(by_another).step is None
     slow.ends(Rejection(Reason.CHAIN_UNREACHABLE))
     assert operator.refusals == [Reason.CHAIN_UNREACHABLE.code]
-    assert operator.hears(by_another).step == ("look", samples.OBSERVATION_SLOT, by_another)
+    assert operator.hears(by_another).step == ("read_snapshot", samples.OBSERVATION_SLOT, by_another)
 
 
 def test_whoever_asks_for_something_else_meanwhile_hides_no_honest_question() -> None:
     operator = Operator(WAITS)
     operator.hears(replace(REQUEST, inputs_hash=InputsHash(b"\x66" * 32)))
-    assert operator.hears(REQUEST).step == ("look", samples.OBSERVATION_SLOT, REQUEST)
+    assert operator.hears(REQUEST).step == ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST)
 
 
 def test_a_proposal_that_is_sent_again_is_looked_at_once() -> None:
@@ -213,7 +216,9 @@ def test_the_chain_chooses_the_set_that_is_signed_for_and_told_and_no_message_th
     operator.hears(REQUEST)
     assert operator.steps[-1] == ("attest", TO_SIGN)
     operator = Operator(
-        evidence(), operator_set=OperatorSetId(samples.SET.avs, 2), work=Rejection(Reason.HANDLER_FAILED)
+        evidence(),
+        operator_set=OperatorSetId(samples.SET.avs, 2),
+        run_handler=Rejection(Reason.HANDLER_FAILED),
     )
     operator.hears(REQUEST)
     assert [one.operator_set for one in operator.published] == [samples.SET]
@@ -221,7 +226,7 @@ def test_the_chain_chooses_the_set_that_is_signed_for_and_told_and_no_message_th
 
 def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> None:
     said = f"401 for https://a.com/price?apikey=hunter2 {'and so on ' * 50}(workflow.py, line 9)"
-    operator = Operator(evidence(), work=Rejection(Reason.HANDLER_FAILED, said))
+    operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, said))
     operator.hears(REQUEST)
     assert operator.reported[0].detail == said
     (refusal,) = operator.published
@@ -249,7 +254,7 @@ def test_what_the_chain_does_not_confirm_is_refused(changed: dict[str, Any], rea
     operator = Operator(evidence(**changed))
     operator.hears(REQUEST)
     assert operator.reason is reason
-    assert operator.names == ["recall", "look"]
+    assert operator.names == ["recall", "read_snapshot"]
 
 
 def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:
@@ -294,7 +299,7 @@ def test_an_operator_works_with_its_registered_key_and_says_so_if_it_has_another
     registered = Signer(MemoryJournal(), samples.operator_keys(0)).public_keys
     operator = Operator(evidence(), replace(ME, public_keys=registered))
     operator.hears(REQUEST)
-    assert operator.did("work")
+    assert operator.did("run_handler")
     keys = {(samples.SET, CurveType.BN254): samples.TABLE.operators[1].pubkey_g1.to_bytes()}
     operator = Operator(evidence(), replace(ME, public_keys=keys))
     operator.hears(REQUEST)
@@ -311,7 +316,7 @@ def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_s
     operator.hears(message)
     assert operator.reason is Reason.PHASE_NOT_OPEN
     assert not operator.did("attest")
-    operator.outcomes["look"] = evidence(phase_type, block=BlockNumber(16))
+    operator.outcomes["read_snapshot"] = evidence(phase_type, block=BlockNumber(16))
     operator.hears(message)
     assert operator.did("attest"), "asked again"
 
@@ -331,26 +336,26 @@ def test_what_could_not_be_signed_is_signed_later_and_not_worked_again() -> None
     for _ in range(3):
         operator.hears(REQUEST)
     assert operator.did("attest") == [("attest", TO_SIGN)] * 3
-    assert len(operator.did("work")) == 1
+    assert len(operator.did("run_handler")) == 1
 
 
 def test_what_could_not_be_signed_is_worked_again_if_the_chain_says_something_else_since() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.BELOW_WATERMARK))
     operator.hears(REQUEST)
     since = ReferenceTimestamp(samples.TIMESTAMP + 12)
-    operator.outcomes["look"] = evidence(reference_timestamp=since)
+    operator.outcomes["read_snapshot"] = evidence(reference_timestamp=since)
     operator.hears(samples.request(reference_timestamp=since))
-    assert len(operator.did("work")) == 2
+    assert len(operator.did("run_handler")) == 2
 
 
 def test_a_proposal_that_can_t_be_signed_lets_no_second_handler_start() -> None:
     operator = Operator(
-        evidence(PhaseType.COORDINATION), work=WAITS, attest=Rejection(Reason.JOURNAL_UNAVAILABLE)
+        evidence(PhaseType.COORDINATION), run_handler=WAITS, attest=Rejection(Reason.JOURNAL_UNAVAILABLE)
     )
     operator.hears(REQUEST)
     operator.hears(PROPOSAL)
     operator.hears(REQUEST)
-    assert len(operator.did("work")) == 1
+    assert len(operator.did("run_handler")) == 1
 
 
 # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────────
@@ -413,7 +418,9 @@ def test_conflicting_second_proposal_in_a_round_is_refused() -> None:
     first = operator.hears(PROPOSAL)
     operator.hears(OTHER_PROPOSAL)
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code]
-    assert operator.hears(PROPOSAL).step == ("reduce", PROPOSAL, operator.outcomes["look"]), "the same again"
+    assert operator.hears(PROPOSAL).step == ("reduce", PROPOSAL, operator.outcomes["read_snapshot"]), (
+        "the same again"
+    )
     first.ends(b"\x08")
     operator.hears(OTHER_PROPOSAL)
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code] * 2

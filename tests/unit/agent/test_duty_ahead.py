@@ -62,9 +62,9 @@ def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_wo
     operator.hears(AHEAD)
     assert operator.built == BUILDS_ON
     operator.hears(AHEAD)
-    operator.outcomes["look"] = started()
+    operator.outcomes["read_snapshot"] = started()
     operator.hears(LATER)
-    assert operator.did("work") == [("work", AHEAD, foretold(), ConditionMet())]
+    assert operator.did("run_handler") == [("run_handler", AHEAD, foretold(), ConditionMet())]
     assert operator.did("attest") == [("attest", SIGNED_AHEAD), ("attest", SIGNED_LATER)]
     first, again, last = operator.published
     assert first == again == SIGNED_AHEAD.signed(ME.operator, b"signature")
@@ -75,7 +75,7 @@ def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
     before = SIGNED_AHEAD.signed(ME.operator, b"signature")
     operator = Operator(started(), recall=SignedBefore(None, (before,)))
     operator.hears(LATER)
-    assert operator.did("work") == []
+    assert operator.did("run_handler") == []
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
@@ -91,7 +91,7 @@ def test_discarded_speculative_result_is_recomputed_from_chain_state(
 ) -> None:
     operator = Operator(foretold())
     operator.hears(AHEAD)
-    operator.outcomes["look"], operator.outcomes["work"] = started(**changed), b"other"
+    operator.outcomes["read_snapshot"], operator.outcomes["run_handler"] = started(**changed), b"other"
     payload = b"other" if "inputs_hash" in changed else samples.PAYLOAD
     operator.hears(replace(LATER, payload=payload, **changed))
     assert operator.did("attest")[1:] == [("attest", replace(SIGNED_LATER, result=b"other", **changed))]
@@ -104,7 +104,10 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
     if history == "in memory":
         operator.hears(AHEAD)
     table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_SPECULATIVE_ROUND + 1)
-    operator.outcomes["look"], operator.outcomes["work"] = foretold(reference_timestamp=table), b"other"
+    operator.outcomes["read_snapshot"], operator.outcomes["run_handler"] = (
+        foretold(reference_timestamp=table),
+        b"other",
+    )
     operator.published.clear()
     for _ in range(2):
         operator.hears(replace(AHEAD, reference_timestamp=table, round=second))
@@ -131,7 +134,7 @@ def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
     ]
     assert {unsigned.began for _, unsigned in operator.did("attest")} == {BEGAN}
     assert set(operator.refusals) == {Reason.WRONG_ROUND.code}
-    assert len(operator.did("work")) == 1
+    assert len(operator.did("run_handler")) == 1
 
 
 def test_round_of_a_request_is_ignored_once_the_phase_has_started() -> None:
@@ -144,14 +147,14 @@ def test_what_certificates_do_not_start_is_refused() -> None:
     operator = Operator(foretold(status=PhaseStatus.PENDING))
     operator.hears(AHEAD)
     assert operator.reason is Reason.UNKNOWN_EXECUTION
-    assert operator.did("work") == []
+    assert operator.did("run_handler") == []
 
 
 def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> None:
-    operator = Operator(foretold(), work=Rejection(Reason.NOT_AHEAD, "Its code reads `ctx.chain`."))
+    operator = Operator(foretold(), run_handler=Rejection(Reason.NOT_AHEAD, "Its code reads `ctx.chain`."))
     operator.hears(AHEAD)
     assert operator.refusals == [Reason.NOT_AHEAD.code]
-    operator.outcomes["look"], operator.outcomes["work"] = started(), b"result"
+    operator.outcomes["read_snapshot"], operator.outcomes["run_handler"] = started(), b"result"
     operator.hears(LATER)
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
@@ -173,14 +176,14 @@ def test_only_what_earlier_results_decide_is_worked_ahead(phase: Any, may: bool)
 
 
 def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -> None:
-    operator = Operator(foretold(PhaseType.COORDINATION), work=b"\x07", reduce=b"\x08")
+    operator = Operator(foretold(PhaseType.COORDINATION), run_handler=b"\x07", reduce=b"\x08")
     operator.hears(AHEAD)
     observed = operator.published[0]
     assert isinstance(observed, Observation)
     assert observed.slot == samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
     operator.hears(_proposed_ahead(certified=CERTIFIED))
     assert operator.did("attest") == [("attest", replace(SIGNED_AHEAD, slot=_own_round(), result=b"\x08"))]
-    operator.outcomes["look"] = started(PhaseType.COORDINATION)
+    operator.outcomes["read_snapshot"] = started(PhaseType.COORDINATION)
     operator.hears(LATER)
     assert [one.slot for one in operator.published if isinstance(one, Observation)] == [
         observed.slot,
@@ -263,7 +266,7 @@ def test_speculative_result_that_the_duty_missed_is_repeated_in_round_0() -> Non
         except SignerError as error:
             return Rejection(error.reason, error.detail)
 
-    operator = Operator(started(), work=b"another result", attest=attest)
+    operator = Operator(started(), run_handler=b"another result", attest=attest)
     signer.attest(SIGNED_AHEAD)
     operator.hears(LATER)
     assert operator.refusals == [Reason.RESULT_SIGNED.code]

@@ -203,7 +203,7 @@ class Bench:
 
     def operator(self, tick: int) -> Operator:
         if tick not in self.operators:
-            steps = ("recall", "work", "reduce", "verify", "observe", "attest")
+            steps = ("recall", "run_handler", "reduce", "verify_tick_signatures", "observe", "attest")
             slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick))
             self.operators[tick] = Operator(slot=slot, **dict.fromkeys(steps, WAITS))
         return self.operators[tick]
@@ -223,9 +223,9 @@ class Bench:
             match name:
                 case "recall" | "observe" | "attest":
                     return getattr(self.signer, name)(*arguments)
-                case "verify":
+                case "verify_tick_signatures":
                     return good
-                case "look":
+                case "read_snapshot":
                     return found if good else Rejection(Reason.CHAIN_UNREACHABLE)
                 case _:
                     return value if good else Rejection(Reason.HANDLER_FAILED)

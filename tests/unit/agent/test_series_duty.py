@@ -89,7 +89,7 @@ def signed(operator: Operator) -> Series:
 
 def test_a_due_tick_is_observed_in_its_own_slot() -> None:
     operator = asked(3, 2 * samples.INTERVAL_S)
-    assert operator.names == ["recall", "look", "work", "observe"]
+    assert operator.names == ["recall", "read_snapshot", "run_handler", "observe"]
     assert operator.steps[-1][1].slot.tick == 3
 
 
@@ -105,7 +105,7 @@ def test_a_due_tick_is_observed_in_its_own_slot() -> None:
 def test_a_tick_is_worked_in_its_own_time_and_no_other(tick: int, after_s: int, reason: Reason) -> None:
     operator = asked(tick, after_s)
     assert operator.refusals == [reason.code]
-    assert not operator.did("work")
+    assert not operator.did("run_handler")
 
 
 @pytest.mark.parametrize(
@@ -120,16 +120,18 @@ def test_a_tick_is_worked_in_its_own_time_and_no_other(tick: int, after_s: int, 
 def test_a_tick_that_is_due_between_two_blocks_waits_for_none(clock_s: float, worked: bool) -> None:
     """It is worked until a block says that it is over: by then operators of earlier releases have signed it, too."""
     operator = duty(3)
-    operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=samples.STARTED_AT + clock_s)
+    operator.outcomes["read_snapshot"] = replace(
+        evidence(samples.INTERVAL_S + 1), clock=samples.STARTED_AT + clock_s
+    )
     operator.hears(samples.request(slot=operator.duty.slot))
-    assert bool(operator.did("work")) is worked
+    assert bool(operator.did("run_handler")) is worked
 
 
 def test_a_tick_that_is_requested_early_is_observed_at_its_timestamp() -> None:
     operator, due = duty(3), samples.STARTED_AT + 2 * samples.INTERVAL_S
-    operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=due - 0.25)
+    operator.outcomes["read_snapshot"] = replace(evidence(samples.INTERVAL_S + 1), clock=due - 0.25)
     operator.hears(samples.request(slot=operator.duty.slot))
-    assert (operator.did("work"), operator.published, operator.waits_s) == ([], [], [0.25])
+    assert (operator.did("run_handler"), operator.published, operator.waits_s) == ([], [], [0.25])
 
 
 def test_the_next_tick_is_observed_unasked_when_it_is_due() -> None:
@@ -164,14 +166,16 @@ def test_after_a_doubtful_restart_a_tick_counts_as_begun_when_a_clock_ahead_may_
 def test_other_phases_have_no_ticks() -> None:
     operator = duty(1)
     view = samples.view(PhaseType.COORDINATION)
-    operator.outcomes["look"] = ChainSnapshot(view, samples.TABLE, samples.phase(PhaseType.COORDINATION))
+    operator.outcomes["read_snapshot"] = ChainSnapshot(
+        view, samples.TABLE, samples.phase(PhaseType.COORDINATION)
+    )
     operator.hears(samples.request(slot=operator.duty.slot))
     assert operator.reason is Reason.WRONG_TICK
 
 
 def test_the_series_needs_no_handler() -> None:
     operator = asked(0, 1)
-    assert operator.names == ["recall", "look"]
+    assert operator.names == ["recall", "read_snapshot"]
     assert operator.published == operator.reported == []
 
 
@@ -194,7 +198,7 @@ def test_what_was_proposed_for_another_slot_is_worthless_for_a_tick() -> None:
 def test_a_whole_series_is_verified_at_once_and_signed() -> None:
     operator = duty()
     proposed(operator, whole())
-    assert operator.names == ["look", "verify", "attest"]
+    assert operator.names == ["read_snapshot", "verify_tick_signatures", "attest"]
     assert operator.steps[1][1] == tuple(whole())
     series = signed(operator)
     assert series.count == series.ticks == 12
@@ -219,9 +223,9 @@ def test_a_tick_that_was_seen_certified_is_not_verified_again() -> None:
     operator = duty()
     for one in (*whole()[:-1], *whole()[:-1]):
         shown(operator, one)
-    assert operator.names == ["look", "verify"] * 11
+    assert operator.names == ["read_snapshot", "verify_tick_signatures"] * 11
     proposed(operator, whole())
-    assert operator.did("verify")[-1][1] == (whole()[-1],)
+    assert operator.did("verify_tick_signatures")[-1][1] == (whole()[-1],)
 
 
 def test_series_proposal_that_omits_a_certified_tick_is_refused() -> None:
@@ -232,9 +236,9 @@ def test_series_proposal_that_omits_a_certified_tick_is_refused() -> None:
 
 
 def test_a_tick_that_is_seen_certified_while_a_series_is_verified_cannot_be_left_out_of_it() -> None:
-    operator = duty(verify=WAITS)
+    operator = duty(verify_tick_signatures=WAITS)
     series = proposed(operator, [samples.certified_tick(1, 1)])
-    operator.outcomes["verify"] = True
+    operator.outcomes["verify_tick_signatures"] = True
     shown(operator, samples.certified_tick(4, 4))
     series.ends(True)
     assert operator.reason is Reason.TICK_LEFT_OUT
@@ -244,7 +248,7 @@ def test_a_tick_that_is_seen_certified_while_a_series_is_verified_cannot_be_left
 def test_a_certificate_that_outruns_this_agent_s_endpoint_is_kept_all_the_same() -> None:
     operator = duty(after_s=3 * samples.INTERVAL_S - 1)
     shown(operator, samples.certified_tick(4, 4))
-    operator.outcomes["look"] = evidence()
+    operator.outcomes["read_snapshot"] = evidence()
     proposed(operator, [])
     assert operator.reason is Reason.TICK_LEFT_OUT
 
@@ -256,7 +260,7 @@ def test_an_agent_that_saw_nothing_believes_a_missed_tick() -> None:
 
 
 def test_ticks_that_are_not_signed_are_neither_kept_nor_attested() -> None:
-    operator = duty(verify=False)
+    operator = duty(verify_tick_signatures=False)
     shown(operator, samples.certified_tick(4, 104))
     assert operator.reason is Reason.TICK_NOT_CERTIFIED
     assert operator.published == [], "nobody waits for a refusal of a certificate"
@@ -279,13 +283,15 @@ def test_what_was_certified_before_a_reorg_under_another_table_neither_counts_no
     shown(operator, old)
     later = ReferenceTimestamp(samples.TIMESTAMP + 60)
     again = evidence(reference_timestamp=later)
-    operator.outcomes["look"] = replace(again, table=replace(samples.TABLE, reference_timestamp=later))
+    operator.outcomes["read_snapshot"] = replace(
+        again, table=replace(samples.TABLE, reference_timestamp=later)
+    )
     # It is no tick of the attempt as it stands now: its signature has to be looked at again …
-    operator.outcomes["verify"] = False
+    operator.outcomes["verify_tick_signatures"] = False
     proposed(operator, [old])
-    assert operator.did("verify")[-1][1] == (old,)
+    assert operator.did("verify_tick_signatures")[-1][1] == (old,)
     # … and where nobody could certify it again, the series goes on without it.
-    operator.outcomes["verify"] = True
+    operator.outcomes["verify_tick_signatures"] = True
     proposed(operator, [samples.certified_tick(5, 5)], round=1)
     assert len(operator.did("attest")) == 1
 

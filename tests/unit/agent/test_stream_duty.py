@@ -57,7 +57,7 @@ def test_it_remembers_one_certificate_however_many_it_has_seen() -> None:
 def test_what_is_no_newer_is_not_even_verified() -> None:
     one = operator()
     sees(one, samples.streamed_tick(5, 5), samples.streamed_tick(5, 5, signers=range(4)))
-    assert len(one.did("verify")) == 1
+    assert len(one.did("verify_tick_signatures")) == 1
 
 
 def test_it_signs_the_latest_value_at_the_end() -> None:

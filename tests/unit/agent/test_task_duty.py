@@ -40,7 +40,7 @@ def duty(me: Identity = task_samples.ME, **changes: Any) -> Operator:
 def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
     operator = duty()
     operator.hears(REQUEST)
-    assert operator.names == ["recall", "look", "work", "attest"]
+    assert operator.names == ["recall", "read_snapshot", "run_handler", "attest"]
     assert operator.steps[-1] == ("attest", TO_SIGN)
     operator.hears(REQUEST)
     assert operator.published == [TO_SIGN.signed(task_samples.ME.operator, b"signature")] * 2
@@ -62,7 +62,7 @@ def test_what_the_mailbox_says_otherwise_is_not_worked(changes: dict[str, Any], 
     operator = duty(**changes)
     operator.hears(REQUEST)
     assert operator.reason is reason
-    assert not operator.did("work")
+    assert not operator.did("run_handler")
 
 
 def test_an_altered_payload_is_not_worked() -> None:

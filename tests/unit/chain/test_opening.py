@@ -14,12 +14,12 @@ STARTS = """
 import asyncio, sys
 import aggregator.node, agent.node, hourglass.cli.nodes.aggregator
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.endpoints.opening import heads_of, open_endpoint
+from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoint
 
 async def start():
     config = ChainConfig(rpc_url={url!r}, chain_id=1, state_machine="0x" + "aa" * 20)
     async with open_endpoint(config.endpoints[0], 1.0):
-        heads_of(config)
+        create_head_notifier(config)
     print("web3" in sys.modules)
 
 asyncio.run(start())

@@ -78,7 +78,7 @@ async def test_logs_since_some_days_ago_read_these_days() -> None:
 async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], bool]:
     """The executions whose phases timed out, and whether there may be older ones."""
     asked = debug.AttemptFilter(
-        None, **{"workflow": None, "limit": 4, "since": None, "is_short": True} | options
+        None, **{"workflow": None, "limit": 4, "since": None, "limit_lookback": True} | options
     )
     log = EventLog(old.endpoint)
     found, looked_back_to = await debug._find_latest_timeouts(old.endpoint, log, cast(Any, None), asked)

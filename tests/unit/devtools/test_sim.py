@@ -15,8 +15,8 @@ from hourglass.cli.app import app
 
 INTERRUPTED = """
 import os, signal
-from hourglass.devtools.simulator.command import ending_at_once
-with ending_at_once():
+from hourglass.devtools.simulator.command import exit_immediately_on_interrupt
+with exit_immediately_on_interrupt():
     os.kill(os.getpid(), signal.SIGINT)
     print("it went on")
 """

@@ -101,7 +101,7 @@ def test_an_error_that_the_reader_does_not_understand_is_not_passed_over(
     path = tmp_path / "Odd.sol"
     path.write_text(source, "utf-8")
     with pytest.raises(SyntaxError, match=r"Odd\.sol:1"):
-        generator.errors.errors_in(path)
+        generator.errors.parse_errors(path)
 
 
 def test_a_notice_of_several_lines_and_its_parameters_are_read_with_their_own_error(
@@ -113,7 +113,7 @@ def test_a_notice_of_several_lines_and_its_parameters_are_read_with_their_own_er
         "    /// @param a What it is.\n    error One(uint256 a);\n    error Two(PhaseStatus actual);\n}\n",
         "utf-8",
     )
-    one, two = generator.errors.errors_in(path)
+    one, two = generator.errors.parse_errors(path)
     assert (one.group, one.notice, one.parameters[0].introduction) == (
         "Group",
         "First line, second.",

@@ -20,7 +20,7 @@ def test_repeatable_calls() -> None:
         "SetBn254End",
         "SetMaxTableAge",
         "CallContract",
-        "StoreAbsent",
+        "CacheNonSigners",
     }
 
 

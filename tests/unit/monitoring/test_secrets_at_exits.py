@@ -34,7 +34,7 @@ import logging, sys, structlog
 from pathlib import Path
 from aggregator.config import AggregatorConfig
 from hourglass.cli.nodes.node_start import prepare_node
-from hourglass.cli.common.output import complain
+from hourglass.cli.common.output import print_error
 
 sys.stderr.isatty = lambda: sys.argv[2] == "terminal"
 url = prepare_node(Path(sys.argv[1]), AggregatorConfig).bus.url
@@ -43,7 +43,7 @@ try:
 except ValueError:
     structlog.get_logger().exception("own log")
     logging.getLogger("asyncio").exception("a library's log")
-    complain(url)
+    print_error(url)
     raise
 """
 

@@ -96,7 +96,7 @@ async def test_a_collector_that_refuses_is_named_once_with_its_answer_and_once_w
 async def test_what_a_collector_could_not_take_waits_and_of_too_much_the_oldest_is_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    for name, value in {"SEND_EVERY_S": 0.005, "BATCH": 3, "QUEUE": 8}.items():
+    for name, value in {"EXPORT_INTERVAL_S": 0.005, "BATCH_SIZE": 3, "MAX_QUEUED_SPANS": 8}.items():
         monkeypatch.setattr(otlp, name, value)
     async with collecting() as collector:
         collector.status = 503

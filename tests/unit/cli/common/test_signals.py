@@ -150,7 +150,7 @@ async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_tol
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="this system has no disk that is always full")
 def test_a_node_works_also_if_it_cannot_say_that_it_is_ready() -> None:
-    script = "import sys; from hourglass.cli.common.signals import say_ready; say_ready(9000); "
+    script = "import sys; from hourglass.cli.common.signals import print_ready; print_ready(9000); "
     script += "sys.stderr.write('at work')"
     with Path("/dev/full").open("w") as disk:
         ended = subprocess.run(

@@ -8,8 +8,8 @@ from effort import PATIENCE
 
 CHILD = """
 import ctypes, resource, subprocess, sys
-from hourglass.cli.nodes.node_start import keep_memory_closed
-keep_memory_closed()
+from hourglass.cli.nodes.node_start import protect_process_memory
+protect_process_memory()
 print(ctypes.CDLL(None).prctl(3, 0, 0, 0, 0))
 print(*resource.getrlimit(resource.RLIMIT_CORE))
 print(subprocess.run([sys.executable, "-c", "print('alive')"], capture_output=True, text=True).stdout)
