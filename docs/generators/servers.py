@@ -27,7 +27,7 @@ KEYS = {
     author_name(AUTHOR): "UBXDERE7EKFPX3NB5ZXQ224QXQOPSP4WAWN5FHXMEHII5Z7WBUVPMV6G",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
-"""Example public keys. Nobody holds their seeds, so an unchanged copy of the files grants access to nobody."""
+"""Example public keys. No one holds their seeds, so an unchanged copy of the files grants no access."""
 
 
 def pages() -> dict[str, Callable[[], str]]:
