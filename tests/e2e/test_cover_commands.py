@@ -13,7 +13,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import address_of_creation, deploy_once
 from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.cli.common.sending import create_sender
-from hourglass.extensions.insurance.contract import EvmCover, first_version_contract, started_execution_id
+from hourglass.extensions.insurance.contract import (
+    EvmCover,
+    first_version_contract,
+    second_version_contract,
+    started_execution_id,
+)
 
 pytestmark = pytest.mark.soak
 
@@ -88,6 +93,30 @@ def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
     assert until_failed.returncode == 1, until_failed.stdout
     assert shell.ask("cover", "claim", execution)["paid out"] == "1 ETH"
     assert shell.ask("cover", "withdraw")["paid out"] == "1 ETH"
+
+
+async def offer_in_the_second_version(network: Path) -> None:
+    config = load_network(network)
+    account = load_paying_account(config)
+    async with EvmChain.connect(config.chain) as chain:
+        sender = create_sender(chain, config, account)
+        await deploy_once(chain, sender, second_version_contract().creation(str(chain.state_machine)))
+        cover, workflow = (
+            await EvmCover.find_second_version(chain),
+            await chain.latest_workflow(account.address, "covered"),
+        )
+        assert cover is not None
+        assert workflow is not None
+        await sender.send(cover.call("offer", workflow.workflow_id, 10**18, 0, value_wei=2 * 10**18))
+
+
+def test_a_deposit_in_the_second_version_is_found_and_withdrawn(shell: Shell) -> None:
+    shell.ask("deploy", "execution-cover")
+    asyncio.run(offer_in_the_second_version(shell.network_file))
+    assert (
+        "2 ETH of your deposit still backs offers in an earlier contract" in shell.run("cover", "list").stderr
+    )
+    assert shell.ask("cover", "withdraw")["paid out"] == "2 ETH"
 
 
 def test_a_vault_charges_by_the_load_once_it_is_told_to(shell: Shell) -> None:

@@ -2,12 +2,14 @@
 pragma solidity ^0.8.30;
 
 import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
+import {LowLevelCall} from "@openzeppelin/contracts/utils/LowLevelCall.sol";
 import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {ITriggerConditionsTypes as Triggers} from "../interfaces/ITriggerConditions.sol";
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {StakeTables} from "../libraries/StakeTables.sol";
 import {CoverAccount} from "./CoverAccount.sol";
 
 /// @title Insurance against failed executions
@@ -162,8 +164,9 @@ contract ExecutionCover is ReentrancyGuardTransient {
     /// The premium is credited to the underwriter. The remaining ether goes to the fee vault, which credits any excess
     /// to the CoverAccount.
     /// Requirements: the payload matches the offer (OtherPayload); the offer is not suspended (OfferRests) and has
-    /// enough capacity (TooMuch); the ether sent covers the premium (OtherPremium); every phase's operator table stays
-    /// valid until the deadline (OperatorsEndEarly); the requirements of `executeWorkflow` are met.
+    /// enough capacity (TooMuch); the ether sent covers the premium (OtherPremium); every phase's operator table exists
+    /// (TableMissing), holds the required stake (RequiredStakeNotMet) and stays valid until the deadline
+    /// (OperatorsEndEarly); the requirements of `executeWorkflow` are met.
     /// @param amount The amount to insure, in wei.
     function start(uint256 offerId, uint96 amount, bytes calldata payload)
         public
@@ -315,24 +318,46 @@ contract ExecutionCover is ReentrancyGuardTransient {
         return true;
     }
 
-    /// @dev Reverts unless every phase's operator table stays valid until the execution's deadline. The state machine
-    /// checks only the initial phases, and a buyer could predict that a later phase will fail on an expired table.
+    /// @dev Reverts unless every phase's operator table is usable until the execution's deadline. The state machine
+    /// checks only the initial phases, and a buyer could predict that a later phase will fail on its table.
     function _requireOperatorsUntilDeadline(bytes32 executionId) private view {
         Types.ExecutionView memory execution = machine.getExecution(executionId);
-        for (uint32 i = 0; i < execution.phaseCount; ++i) {
-            uint256 lastSecond = _operatorsValidUntil(machine.getPhase(executionId, i));
+        Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(execution.workflowId);
+        uint256 maxTableAge = _maxTableAge();
+        for (uint32 i = 0; i < phases.length; ++i) {
+            uint256 lastSecond =
+                _operatorsValidUntil(machine.getPhase(executionId, i), phases[i].requiredStake, maxTableAge);
             if (lastSecond < execution.deadline) revert OperatorsEndEarly(i, lastSecond, execution.deadline);
         }
     }
 
-    /// @dev Returns the last timestamp at which the phase's latest operator table is within its staleness period and
-    /// its curve is accepted.
-    function _operatorsValidUntil(Types.PhaseView memory phase) private view returns (uint256 lastSecond) {
+    /// @dev Returns the state machine's limit, or 0 for a version that has none. A buyer cannot skip the limit by making
+    /// the call run out of gas, because the remaining 1/64 of its gas cannot complete `start`.
+    function _maxTableAge() private view returns (uint256) {
+        try machine.maxTableAge() returns (uint32 age) {
+            return age;
+        } catch {
+            return 0;
+        }
+    }
+
+    /// @dev Returns the last timestamp at which the phase's latest operator table is within both its staleness period
+    /// and `maxTableAge`, and its curve is accepted. Reverts if the table is missing or has too little stake.
+    function _operatorsValidUntil(Types.PhaseView memory phase, uint256 requiredStake, uint256 maxTableAge)
+        private
+        view
+        returns (uint256 lastSecond)
+    {
         bool ecdsa = phase.curve == Types.CurveType.ECDSA;
         ICertificateVerifier verifier = ICertificateVerifier(ecdsa ? machine.ecdsaVerifier() : machine.verifier());
         OperatorSet memory operators = OperatorSet(phase.avs, phase.operatorSetId);
+        // A new cache for each phase, because `latestTable` skips the stake check once a cache's gas budget is spent.
+        (uint256 published, bytes memory errorData) =
+            StakeTables.latestTable(StakeTables.StakeCache(0, 0, 0), verifier, operators, requiredStake);
+        if (errorData.length != 0) LowLevelCall.bubbleRevert(errorData);
         uint256 staleness = verifier.maxOperatorTableStaleness(operators);
-        lastSecond = staleness == 0 ? type(uint256).max : verifier.latestReferenceTimestamp(operators) + staleness;
+        lastSecond = staleness == 0 ? type(uint256).max : published + staleness;
+        if (maxTableAge != 0) lastSecond = Math.min(lastSecond, published + maxTableAge);
         uint256 bn254End = ecdsa ? 0 : machine.bn254End();
         return bn254End == 0 ? lastSecond : Math.min(lastSecond, bn254End);
     }

@@ -11,6 +11,10 @@ import {Coin} from "../support/Coins.sol";
 import {Flows} from "../support/Flows.sol";
 import {MoneyVm} from "../support/Vaults.sol";
 
+interface CallMocks {
+    function mockCallRevert(address callee, bytes calldata data, bytes calldata revertData) external;
+}
+
 /// @dev Calls `withdraw` again while it is paid.
 contract Greedy {
     ExecutionCover private immutable COVER;
@@ -298,6 +302,45 @@ contract ExecutionCoverTest is Flows {
             abi.encodeWithSelector(ExecutionCover.OperatorsEndEarly.selector, 0, START + 10, START + WITHIN)
         );
         cover.start(1, 0.5 ether, "");
+    }
+
+    function _offerWithAnAgingTable() private {
+        Types.PhaseDefinition[] memory phases = list(immediate("first"), after_(by(immediate("second"), FRAGILE), 0));
+        mend(FRAGILE);
+        bytes32 id = _registered(phases, plain(2));
+        vm.prank(underwriter);
+        cover.offer{value: 1 ether}(id, 1 ether, 0);
+        machine.setMaxTableAge(1 days);
+    }
+
+    function test_aTableThatReachesTheMaximumAgeIsNotCovered() external {
+        _offerWithAnAgingTable();
+        // The verifier's limit is absent, then longer than the state machine's.
+        for (uint32 staleness = 0; staleness <= 2 days; staleness += 2 days) {
+            scripted.setTableOf(AVS, FRAGILE, uint32(START - 1 days + 1), staleness, STAKE);
+            vm.prank(buyer);
+            vm.expectRevert(
+                abi.encodeWithSelector(ExecutionCover.OperatorsEndEarly.selector, 1, START + 1, START + WITHIN)
+            );
+            cover.start(1, 1 ether, "");
+        }
+        scripted.setTableOf(AVS, FRAGILE, uint32(START - 1 days + WITHIN), 0, STAKE);
+        vm.prank(buyer);
+        cover.start(1, 1 ether, "");
+    }
+
+    function test_aStateMachineWithoutAMaximumAgeStillSells() external {
+        CallMocks(address(vm)).mockCallRevert(address(machine), abi.encodeCall(machine.maxTableAge, ()), "");
+        (, uint96 amount,) = cover.covers(_started(1 ether));
+        vm.assertEq(amount, 1 ether, "insured");
+    }
+
+    function test_aLaterPhaseWithoutItsStakeIsNotCovered() external {
+        _offerWithAnAgingTable();
+        scripted.setTableOf(AVS, FRAGILE, uint32(START), 0, 0);
+        vm.prank(buyer);
+        (bool sold, bytes memory reason) = address(cover).call(abi.encodeCall(cover.start, (1, 1 ether, "")));
+        vm.assertTrue(!sold && bytes4(reason) == bytes4(keccak256("RequiredStakeNotMet(uint256,uint256)")), "no stake");
     }
 
     // ── The buyer's account ──────────────────────────────────────────────────────────────────────────

@@ -197,13 +197,13 @@ async def _find_cover(payer: Payer, contract: str | None) -> EvmCover:
 
 
 async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]:
-    """Return the insurance contract at the given address, or by default both the current and the first version."""
-    legacy_contract = None if contract else await EvmCover.find_first_version(payer.chain)
-    covers = [] if legacy_contract is None else [legacy_contract]
+    """Return the insurance contract at the given address, or by default every deployed version."""
+    earlier = () if contract else (EvmCover.find_second_version, EvmCover.find_first_version)
+    covers = [cover for find in earlier if (cover := await find(payer.chain)) is not None]
     try:
         covers.insert(0, await _find_cover(payer, contract))
     except ConfigError:
-        if legacy_contract is None:
+        if not covers:
             raise
     return covers
 
@@ -224,15 +224,19 @@ async def _offer_row(cover: EvmCover, cover_offer: CoverOffer) -> dict[str, Any]
 
 
 async def _warn_about_legacy_offers(payer: Payer) -> None:
-    """Warn an underwriter who still has open offers in the first version of the insurance contract."""
-    legacy_contract = await EvmCover.find_first_version(payer.chain)
-    offers = () if legacy_contract is None else await legacy_contract.offers()
-    free = sum(cover_offer.free_wei for cover_offer in offers if cover_offer.underwriter == payer.address)
-    if free:
-        print_note(
-            f"{ETHER.format_amount(free)} of your deposit still backs offers in an earlier contract, which buyers can "
-            "accept after an execution has failed. → hourglass cover withdraw"
-        )
+    """Warn an underwriter who still has open offers in an earlier version of the insurance contract."""
+    for find, flaw in (
+        (EvmCover.find_first_version, "after an execution has failed"),
+        (EvmCover.find_second_version, "for an execution that is certain to fail"),
+    ):
+        legacy_contract = await find(payer.chain)
+        offers = () if legacy_contract is None else await legacy_contract.offers()
+        free = sum(cover_offer.free_wei for cover_offer in offers if cover_offer.underwriter == payer.address)
+        if free:
+            print_note(
+                f"{ETHER.format_amount(free)} of your deposit still backs offers in an earlier contract, which buyers "
+                f"can accept {flaw}. → hourglass cover withdraw"
+            )
 
 
 async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, output: Format) -> None:

@@ -88,6 +88,12 @@ class EvmCover(DeployedContract):
         address = address_of_creation(first_version_contract().creation(str(chain.state_machine)))
         return cls(chain, address, first_version_contract()) if await chain.has_code(address) else None
 
+    @classmethod
+    async def find_second_version(cls, chain: EvmChain) -> "EvmCover | None":
+        """Return a client for the version that ignores `maxTableAge`, or None if it is not deployed."""
+        address = address_of_creation(second_version_contract().creation(str(chain.state_machine)))
+        return cls(chain, address, second_version_contract()) if await chain.has_code(address) else None
+
     # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
 
     async def offers(self, workflow_id: WorkflowId | None = None) -> tuple[CoverOffer, ...]:
@@ -197,3 +203,10 @@ def first_version_contract() -> Contract:
     """Load the first version of `ExecutionCover`, which stays supported because it cannot be upgraded."""
     folder = resources.files("hourglass.extensions.insurance")
     return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))
+
+
+@cache
+def second_version_contract() -> Contract:
+    """Load the second version of `ExecutionCover`, whose deployments may still hold deposits and insurance."""
+    folder = resources.files("hourglass.extensions.insurance")
+    return read_contract(folder.joinpath("ExecutionCover-second.json").read_text("utf-8"))

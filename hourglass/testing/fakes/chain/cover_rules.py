@@ -1,21 +1,23 @@
 """In-memory fake of the `ExecutionCover` insurance contract and its buyer accounts. No I/O.
 
-The fake has no fee vault, and does not check which conditions and operators are insurable.
+The fake has no fee vault, and does not check which conditions are insurable.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
+from hourglass.certificate.operator_set_checks import table_lifetime
+from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.calls import CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, Offer, account_of
-from hourglass.testing.fakes.chain.rules import revert_error
+from hourglass.testing.fakes.chain.rules import newest_table, revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 
 BASIS_POINTS = 10_000
 
@@ -98,8 +100,20 @@ class CoverCall:
         started = next(
             event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
         )
+        self._require_operators_until_deadline(offer.workflow_id, started.execution_id)
         cover = Cover(buyer, number, amount)
         self._update_state(covers={**self._cover_state.covers, started.execution_id: cover})
+
+    def _require_operators_until_deadline(self, workflow_id: WorkflowId, execution_id: ExecutionId) -> None:
+        state = self.progress.state
+        workflow, deadline = state.workflows[workflow_id], state.execution_periods[execution_id].deadline or 0
+        for index, phase in enumerate(workflow.definition.phases):
+            table = newest_table(state, workflow.operator_set(PhaseIndex(index)), phase.required_stake)
+            lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
+            ends = [table.reference_timestamp + lifetime_s] if lifetime_s else []
+            ends += [state.bn254_end] if state.bn254_end and table.curve is CurveType.BN254 else []
+            if ends and min(ends) < deadline:
+                raise revert_error("OperatorsEndEarly", index, min(ends), deadline)
 
     def _settle(self, execution_id: ExecutionId) -> None:
         cover = self._cover_state.covers.get(execution_id)

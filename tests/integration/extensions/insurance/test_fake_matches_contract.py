@@ -7,15 +7,17 @@ import pytest
 from fee_vaults import create
 from shared_chain import SharedChain
 
-from hourglass.chain.calls import CallContract, ExecuteWorkflow
+from hourglass.chain.calls import CallContract, ExecuteWorkflow, SetMaxTableAge
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import (
     FIRST,
+    MAIN_SET_ID,
     ONE_PHASE,
     THIRD_PARTY,
+    WEIGHTS,
     ChainUnderTest,
     chain_in_memory,
     chain_with_contracts,
@@ -139,3 +141,11 @@ async def test_cover_is_sold_for_the_payload_of_the_offer_and_at_the_start_alone
         await scene.refused(scene.world.send(CallContract(scene.cover, late), THIRD_PARTY))
         == "SoldAtTheStartOnly"
     )
+
+
+async def test_cover_is_not_sold_if_a_table_reaches_the_maximum_age_before_the_deadline(scene: Scene) -> None:
+    await scene.world.republish(MAIN_SET_ID, [(weight,) for weight in WEIGHTS], 0)
+    await scene.world.send(SetMaxTableAge(3_000))
+    assert await scene.refused(scene.buy()) == "OperatorsEndEarly"
+    await scene.world.send(SetMaxTableAge(7_200))
+    await scene.buy()
