@@ -37,6 +37,7 @@ LIMITS: tuple[tuple[ModuleType, str, str], ...] = (
     (definition, "MAX_RESULT_BYTES", "Phase result, in bytes"),
     (definition, "MAX_STORED_RESULT_BYTES", "Result that the contract stores in full, in bytes"),
     (definition, "MAX_OBSERVATION_BYTES", "Observation or tick value, in bytes"),
+    (definition, "MAX_LARGE_OBSERVATION_BYTES", "Observation with `large_observations`, in bytes"),
     (wire, "MAX_MESSAGE_BYTES", "Message on the message bus, in bytes"),
     (fields, "MAX_OPERATORS", "Operators per operator set"),
     (duty, "MAX_RESENT_ROUNDS", "Recent rounds for which an agent resends its attestations"),

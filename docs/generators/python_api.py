@@ -55,6 +55,19 @@ SECTIONS = (
         unexported=(StartingEvent,),
     ),
     Section(
+        "Structured values",
+        "hourglass",
+        (
+            hourglass.by_field,
+            hourglass.by_majority,
+            hourglass.by_element,
+            hourglass.common_items,
+            hourglass.encode_struct,
+            hourglass.decode_struct,
+            hourglass.Address,
+        ),
+    ),
+    Section(
         "Exceptions",
         "hourglass",
         (hourglass.EarlyStop, hourglass.NoResultError, hourglass.ContractError, hourglass.ChainReadError),
@@ -97,7 +110,8 @@ This page documents the classes and functions for defining workflows, testing th
 
 In the examples, `workflow` and `oracle` are `Workflow` objects, and names such as `fetch_price` and `token` stand for
 your own code and addresses. `DefinitionError`, `ConfigError`, `ChainError` and `ExecutionError` are defined in
-`hourglass.errors`.
+`hourglass.errors`. The sized types `Uint8`, `Uint16`, `Uint32`, `Uint64`, `Uint128`, `Uint256` and `Bytes32` are
+described in [Return a dataclass](../developers/write-a-workflow.md#return-a-dataclass).
 """
 
 

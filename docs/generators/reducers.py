@@ -27,7 +27,8 @@ SAMPLE_ARGUMENTS: dict[str, dict[str, int]] = {
 INTRODUCTION = """\
 A reducer combines the operators' observations into the single value that they sign. Its name is stored in the phase's
 on-chain metadata. Import the built-in reducers from `hourglass` and pass one as the `reduce` option of a phase. To
-write your own, see [Custom reducers](python.md#custom-reducers).
+write your own, see [Custom reducers](python.md#custom-reducers). To reduce a dataclass by field or a list by
+element, see [Structured values](python.md#structured-values).
 
 ```python compile-only
 @workflow.coordination(operator_set=1, threshold="67%", timeout="1m", reduce=stake_weighted_median)

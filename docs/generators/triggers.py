@@ -31,6 +31,7 @@ EXAMPLES = (
     "result_equals(0, 5_000)",
     "result_differs(0, 5_000)",
     "chain_event(token, 'Transfer(address,address,uint256)', None, alice)",
+    "call_returns_true(token, 'paused()')",
     "delivered(0)",
     "all_of(price_above(5_000), at_block(21_000_000))",
     "any_of(price_above(5_000), at_block(21_000_000))",
@@ -89,7 +90,8 @@ DYNAMIC_CONDITIONS = """\
 condition. Likewise, `chain_event` accepts a `where` predicate on the event's arguments. A definition cannot contain
 functions, so in both cases it stores a placeholder: a CHAIN_EVENT that never occurs, with the zero address as its
 emitter and the topic `0x{mark}`.
-Operators run the workflow's code to obtain the real condition, and then evaluate it. The same limits apply.
+Operators run the workflow's code to obtain the real condition, and then evaluate it. The same limits apply. A
+condition that contains `call_returns_true` is stored as the same placeholder.
 """
 COMPARED_RESULTS = """\
 A compared result must be a single 32-byte word, which is read as an `int256`. If the phase has no result, or its result
@@ -168,7 +170,7 @@ def _named_params(value: type, types: tuple[str, ...]) -> Iterator[str]:
 def _constructor_rows() -> Iterator[tuple[str, ...]]:
     for example in EXAMPLES:
         condition = evaluate_example(example)
-        encoded = trigger_encoding.encode(condition)
+        encoded, _ = trigger_encoding.encode_filtered(condition)
         yield (
             f"[`{constructor_name(example)}`](#{constructor_name(example)})",
             f"`{example}`",

@@ -11,7 +11,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.workflow.critical_path import worst_case_windows
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import (
     BasisPoints,
@@ -21,6 +21,7 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     StakeWeight,
 )
+from hourglass.workflow.observation_limits import allows_large_observations, observation_limit
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import tick_schedule_of
 from hourglass.workflow.trigger_conditions import TimeThreshold
@@ -125,6 +126,7 @@ def check_operator_sets(
             *_check_stake_distribution(phase, state),
             *_check_time_condition(phase, now, span.ends_s),
             *_check_series_size(phase, state),
+            *_check_observation_size(phase, state),
             *_check_certificate_size(phase, state),
         )
         findings += [replace(finding, phase=index) for finding in phase_findings]
@@ -310,6 +312,18 @@ def _check_series_size(phase: PhaseDefinition, state: OperatorSetState) -> Itera
             f"{operators} operators sign {ticks} ticks with ECDSA keys, but a series can have at most "
             f"{MAX_SERIES_SIGNATURES:,} signatures. Use fewer ticks, or BLS keys.",
         )
+
+
+def _check_observation_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+    if not allows_large_observations(phase) or state.table is None:
+        return
+    operators = len(state.table.operators)
+    limit = observation_limit(phase, operators)
+    yield Finding(
+        Severity.FINE if limit == MAX_LARGE_OBSERVATION_BYTES else Severity.WARNING,
+        "observation_limit",
+        f"With {operators} operators, an observation can have {limit:,} bytes.",
+    )
 
 
 def _check_certificate_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:

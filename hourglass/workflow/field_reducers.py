@@ -27,8 +27,8 @@ SHARE = re.compile(r"(\d{1,4})/([1-9]\d{0,3})|(\d{1,2}(?:\.\d{1,2})?)%")
 class CompositeReducer(Reducer[Any]):
     """A reducer that applies only to a dataclass or a list."""
 
-    parts: Mapping[str | None, Reducer[Any]] = field(kw_only=True, repr=False, compare=False)
-    """The reducer of each field by name. For a list, the reducer of its items under None, if it has one."""
+    parts: Mapping[str, Reducer[Any]] = field(kw_only=True, repr=False, compare=False)
+    """The reducer of each field by name. For a list, the reducer of its items under "", if it has one."""
     counts_stake: bool = field(default=False, kw_only=True, repr=False, compare=False)
     """True if an empty list counts as a vote against every item, as in `common_items`."""
 
@@ -93,7 +93,7 @@ def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
         ```
     """
     _require_reducers("by_majority", reducers)
-    if not isinstance(key, str) or not key.isidentifier() or key in reducers:
+    if not str(key).isidentifier() or key in reducers:
         raise DefinitionError(
             f"by_majority: pass the name of the deciding field first, and no reducer for that field, not {key!r}."
         )
@@ -160,7 +160,7 @@ def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[An
         _name("by_element", [_part_name(reduce), *([f"length={length}"] if length else [])]),
         reduce_lists,
         tolerance=reduce.tolerance if length else _halved(reduce.tolerance),
-        parts={None: reduce},
+        parts={"": reduce},
     )
 
 
@@ -179,7 +179,7 @@ def common_items(share: str = "1/3") -> Reducer[Any]:
     Raises:
         DefinitionError: The share is malformed or out of range.
     """
-    match = SHARE.fullmatch(share) if isinstance(share, str) else None
+    match = SHARE.fullmatch(str(share))
     needed = Fraction(0) if match is None else Fraction(match[3]) / 100 if match[3] else Fraction(share)
     if not 0 < needed < 1:
         raise DefinitionError(

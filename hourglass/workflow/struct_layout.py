@@ -78,8 +78,11 @@ class Layout:
             return value
         if issubclass(self.kind, bytes):
             size = 20 if self.kind is Address else int(self.abi.removeprefix("bytes") or 32)
-            return self.kind(bytes([1 + second]) * size)
-        return second if self.kind is bool else self.kind(1 + second)
+            raw = bytes([1 + second]) * size
+            return Address(raw) if self.kind is Address else raw
+        if self.kind is str:
+            return "b" if second else "a"
+        return second if self.kind is bool else 1 + second
 
 
 def _solidity_name(name: str) -> str:

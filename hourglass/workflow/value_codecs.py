@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields, is_dataclass
 from functools import lru_cache
 from types import GenericAlias
-from typing import Annotated, Any, ClassVar, Generic, Protocol, TypeVar, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Generic, Protocol, TypeVar, cast, get_args, get_origin
 
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
@@ -321,7 +321,7 @@ def decode_struct(kind: type[T], data: bytes) -> T:
 
 def payload_bytes(payload: bytes | Struct) -> bytes:
     """Encode a dataclass payload, and return any other payload unchanged. Raises DefinitionError, ValueError."""
-    return encode_struct(payload) if is_dataclass(payload) else payload
+    return encode_struct(payload) if is_dataclass(payload) else cast("bytes", payload)
 
 
 # ── Codec lookup ────────────────────────────────────────────────────────────────────────────────────────
@@ -346,7 +346,7 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
             "return fixed-point integers."
         )
     names = ", ".join(value_type.name for value_type in VALUE_TYPES.values())
-    raise DefinitionError(f"{where} must declare what it returns, one of: {names}, or a frozen dataclass.")
+    raise DefinitionError(f"{where} must declare what it returns, a frozen dataclass or one of: {names}.")
 
 
 def _without_notes(annotation: object) -> object:

@@ -30,7 +30,9 @@ from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity, review
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.phases import PLANS
 from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
+from hourglass.workflow.value_codecs import ValueType
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
 NO_TRIGGER_SOURCE_MESSAGE = (
@@ -52,6 +54,18 @@ class WorkflowReview:
     """The number of schedules that the workflow's code declares, including event-driven ones."""
     tolerances: Mapping[int, StakeTolerance] = field(default_factory=dict)
     """The tolerated Byzantine stake of each phase that has a reducer, by phase index."""
+    value_types: Sequence[ValueType[Any]] = ()
+    """The type that each phase's handler returns."""
+
+    @property
+    def structs(self) -> list[str]:
+        """The Solidity declarations of the dataclasses that the handlers return."""
+        return list(dict.fromkeys(struct for kind in self.value_types for struct in kind.structs))
+
+    def solidity_type(self, index: int) -> str | None:
+        """Return the Solidity type of a phase's values, or None unless they contain a dataclass."""
+        kind = self.value_types[index] if self.value_types else None
+        return kind.layout.solidity if kind is not None and kind.layout is not None and kind.structs else None
 
     def count(self, severity: str) -> int:
         """Return the number of findings with this severity."""
@@ -74,7 +88,10 @@ async def review_workflow(
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
     }
-    offline = WorkflowReview(name, definition, findings, starts=starts, tolerances=tolerances)
+    value_types = [phase.value_type for phase in workflow.phases]
+    offline = WorkflowReview(
+        name, definition, findings, starts=starts, tolerances=tolerances, value_types=value_types
+    )
     if network is None:
         return offline
     creator_address = None if creator is None else parse_address_argument(creator)
@@ -212,6 +229,7 @@ def as_json(report: WorkflowReview) -> dict[str, Any]:
         if report.network is None
         else {"chain id": report.network.chain.chain_id, "state machine": report.network.chain.state_machine},
         "starts": report.starts,
+        "structs": report.structs,
         "creator": None if report.creator is None else str(report.creator),
         "costs": None if network_review is None else _costs_as_json(network_review.costs),
     }
@@ -234,6 +252,7 @@ def _phases_as_json(report: WorkflowReview) -> list[dict[str, Any]]:
             "delivery gas": None
             if network_review is None or phase.consumer is None
             else network_review.delivery_gas,
+            "solidity type": report.solidity_type(index),
             "reducer": _tolerance_as_json(report.tolerances.get(index)),
             "findings": [_finding_as_json(finding) for finding in report.findings if finding.phase == index],
         }
@@ -310,8 +329,13 @@ def print_review(report: WorkflowReview) -> None:
         # ANY_STAKE is already reported as a warning
         if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:
             cell += f"\n{escape(tolerance.text)}"
+        if (solidity := report.solidity_type(index)) is not None:
+            data = "each value" if PLANS[phase.phase_type].ticks else "its result"
+            cell += f"\nA contract reads {data} with {escape(f'abi.decode(data, ({solidity}))')}."
         table.add_row(parse_markup(name), parse_markup(cell))
     out.print(table)
+    for struct in report.structs:
+        out.print(Text(struct), soft_wrap=True)
     if report.network_review is not None:
         _print_costs(report.network_review.costs)
     elif report.definition is not None:

@@ -13,6 +13,9 @@ from shared_chain import SharedChain
 
 from agent.chain_reads import MAX_READS, ChainReads
 from agent.read_point import ReadBlock, ReadPoint
+from agent.view_conditions import NEVER, ViewCalls
+from hourglass import any_of, at_block, call_returns_true
+from hourglass.chain.calls import SetPaused
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.reasons import Reason
@@ -149,3 +152,20 @@ async def test_an_endpoint_that_goes_on_refusing_is_named_before_the_handler_s_t
         with pytest.raises(ChainReadError, match="not offered") as error:
             await chain.balance(world.admin.address)
         assert error.value.reason is Reason.ENDPOINT_REFUSED
+
+
+async def test_a_view_condition_finds_the_block_in_which_the_call_became_true(
+    shared_chain: SharedChain,
+) -> None:
+    async with shared_chain.world() as world:
+        machine, start = world.chain.state_machine, await now(world)
+        condition = any_of(call_returns_true(machine, "paused()"), call_returns_true(machine, "missing()"))
+        await world.advance(1)
+        await world.send(SetPaused(True))
+        paused = await now(world)
+        for _ in range(3):
+            await world.advance(1)
+        for block, since in ((paused.block - 1, NEVER), ((await now(world)).block, at_block(paused.block))):
+            calls = await ViewCalls.read(world.chain, condition, BlockNumber(block), ())
+            assert calls is not None
+            assert await calls.resolved(start.block) == any_of(since, NEVER)

@@ -386,6 +386,16 @@ def test_proposal_with_a_forged_observation_is_refused() -> None:
     assert judged(samples.proposal_of(turn_of(0), observations)).reason is Reason.FORGED_OBSERVATION
 
 
+@pytest.mark.parametrize(("size", "reason"), [(896, None), (897, Reason.OVERSIZED)])
+def test_a_proposal_with_an_observation_above_the_limit_is_refused(size: int, reason: Reason | None) -> None:
+    digest = observation_digest(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, bytes(size))
+    large = SignedObservation(samples.OPERATORS[0], bytes(size), sign_digest(samples.SECRETS[0], digest))
+    operator = judged(
+        samples.proposal_of(turn_of(0), (large, samples.observation(1, 8), samples.observation(2, 9)))
+    )
+    assert operator.did("reduce") if reason is None else operator.reason is reason
+
+
 def test_an_observation_by_somebody_outside_the_operator_table_is_refused() -> None:
     """Even one that its author signed, beside a quorum of others."""
     secret = b"\x63" * 32

@@ -15,7 +15,7 @@ from eth_utils.abi import abi_to_signature
 import hourglass
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import Reducer
-from hourglass.workflow.trigger_conditions import ResultDelivered
+from hourglass.workflow.trigger_conditions import CallReturnsTrue, ResultDelivered
 
 ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"
@@ -157,4 +157,5 @@ def test_every_way_to_write_a_condition_has_its_example(generator: Any) -> None:
         *(leaf.python_type for leaf in triggers.LEAVES.values()),
         *triggers.COMPOSITE_CLASSES.values(),
         ResultDelivered,  # on-chain an event
+        CallReturnsTrue,  # on-chain a placeholder
     }
