@@ -213,6 +213,15 @@ def shown_code() -> Iterator[tuple[Path, str]]:
             yield page, block
 
 
+def is_tolerant(source: str) -> bool:
+    """Return True if the expression builds a built-in reducer that tolerates some Byzantine stake."""
+    try:
+        rule = eval(source, {name: getattr(hourglass, name) for name in hourglass.__all__})
+    except NameError:
+        return False
+    return rule.tolerance is not None and rule.tolerance.share > 0
+
+
 def test_templates_examples_and_guides_use_only_reducers_that_tolerate_byzantine_stake() -> None:
     used = [
         (str(path.relative_to(ROOT)), ast.unparse(keyword.value))
@@ -226,7 +235,7 @@ def test_templates_examples_and_guides_use_only_reducers_that_tolerate_byzantine
     assert {"hourglass/templates/blank/workflow.py", "deploy/devkit/workflow.py", "README.md"} <= dict(
         used
     ).keys()
-    others = [path for path, name in used if name not in {rule.name for rule in TOLERANT}]
+    others = [path for path, source in used if not is_tolerant(source)]
     assert others == ["examples/price_agreement/broken.py"], (
         "only the example of a Byzantine operator may differ"
     )
