@@ -1292,6 +1292,12 @@ class Reason(Enum):
         "The author built it with a later version of Hourglass.",
         "Upgrade Hourglass.",
     )
+    RELEASE_DIFFERS = (
+        "release_differs", Fault.AUTHOR,
+        "The workflow's latest version runs other code than expected.",
+        "The latest version is a release, and the local source or the given digest is not that release.",
+        "Publish changed code with `hourglass release publish`. To stop using releases, pass `--without-release`.",
+    )
     BUNDLE_INCOMPLETE = (
         "bundle_incomplete", Fault.AUTHOR,
         "The bundle lacks code that its workflows need.",

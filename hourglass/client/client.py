@@ -35,10 +35,12 @@ from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
+from hourglass.releases.bundle import parse_digest
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, ExecutionId
+from hourglass.workflow.release import release_of, with_release
 from hourglass.workflow.streams import Latest
 from hourglass.workflow.value_codecs import Struct, payload_bytes
 
@@ -194,8 +196,9 @@ class Client:
 
         Raises:
             DefinitionError: The workflow is invalid.
-            ConfigError: The client is read-only, the fee exceeds `max_fee`, or the workflow has consumers and the
-                client lacks the `deliveries` or `reports` address.
+            ConfigError: The client is read-only, the fee exceeds `max_fee`, the workflow has consumers and the
+                client lacks the `deliveries` or `reports` address, or the latest version is a release, which only
+                `hourglass release publish` updates.
             ChainError: An RPC request or a transaction failed.
         """
         chain, sender = self._connection.chain, self._connection.required_sender
@@ -212,6 +215,8 @@ class Client:
         payload: bytes | Struct = b"",
         creator: str | None = None,
         max_fee: str | None = None,
+        *,
+        release: str | None = None,
     ) -> Execution:
         """Start an execution, pay its fee, and wait until the transaction is mined.
 
@@ -221,17 +226,22 @@ class Client:
                 handlers read it with `ctx.payload_as`.
             creator: The address that registered the workflow. Defaults to the client's account.
             max_fee: The maximum execution fee, in ether or whole tokens, such as "0.01". None sets no limit.
+            release: The digest of the release that the latest version must run. By default any release is accepted,
+                because operators run the published handlers, not those of `workflow`.
 
         Returns:
             A handle for the new execution.
 
         Raises:
             ConfigError: The client is read-only, the workflow is not registered, its latest version has a different
-                definition, or the fee exceeds `max_fee`.
+                definition or release, or the fee exceeds `max_fee`.
             ChainError: An RPC request or the transaction failed, or an operator set has no valid operator table.
         """
         sender = self._connection.required_sender
         registered = await self._require_registered(workflow, creator)
+        if release is not None and release_of(registered.definition) != parse_digest(release):
+            detail = f"Version {registered.version} of {workflow.name!r} does not run release {release}."
+            raise ConfigError(Reason.RELEASE_DIFFERS, detail)
         started = await start(self._connection.chain, sender, registered, payload_bytes(payload), max_fee)
         return Execution(started, workflow, self._connection)
 
@@ -322,7 +332,8 @@ class Client:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
         Aggregators are not trusted: the client verifies that a stake quorum signed each value. One honest, reachable
-        aggregator is enough. A slow consumer skips to the latest value.
+        aggregator is enough. A slow consumer skips to the latest value. When the creator registers a new version with a
+        stream of the same name, the iterator switches to it as soon as it has values.
 
         Args:
             workflow: The workflow. Its definition must match the latest registered version.
@@ -336,6 +347,7 @@ class Client:
         Raises:
             ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes, or
                 the workflow does not match the latest registered version.
+            ValueError: A value does not have the phase's type, for example because a later version changed the type.
 
         Example:
             ```python
@@ -347,7 +359,11 @@ class Client:
         value_type: Any = phase.value_type
         async with aclosing(
             verified_proofs(
-                self._connection, registered, phase_index_in(workflow, phase), payload_bytes(payload)
+                self._connection,
+                registered,
+                phase_index_in(workflow, phase),
+                payload_bytes(payload),
+                follow=True,
             )
         ) as proven:
             async for proof in proven:
@@ -418,7 +434,7 @@ class Client:
         if registered is None:
             detail = f"{creator_address} has registered no workflow {workflow.name!r}."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
-        if registered.definition_hash != definition_hash(workflow.compile()):
+        if definition_hash(with_release(registered.definition, None)) != definition_hash(workflow.compile()):
             detail = (
                 f"Version {registered.version} of {workflow.name!r} has a different definition: register the "
                 "workflow first."

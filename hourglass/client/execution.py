@@ -26,6 +26,7 @@ from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.release import with_release
 
 T = TypeVar("T")
 UNKNOWN_EXECUTION_GRACE_S = 30.0
@@ -207,10 +208,21 @@ class Execution:
                 Reason.ENDPOINT_REFUSED,
                 f"The RPC endpoint returned execution {self} but not its phase {index}.",
             )
-        if view.definition_hash != definition_hash(definition):
+        if view.definition_hash != definition_hash(definition) and not await self._is_release_of(
+            definition, view
+        ):
             detail = f"Execution {self} runs a different version of workflow {definition.name!r}."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
         return view
+
+    async def _is_release_of(self, definition: WorkflowDefinition, view: PhaseView) -> bool:
+        """Return True if the execution runs this definition as part of any release."""
+        registered = await self._connection.chain.workflow(view.workflow_id)
+        if registered is None:
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED, f"The RPC endpoint lacks the workflow of execution {self}."
+            )
+        return definition_hash(with_release(registered.definition, None)) == definition_hash(definition)
 
 
 def if_ended(view: ExecutionView | None) -> ExecutionView | None:

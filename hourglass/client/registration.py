@@ -22,6 +22,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import WorkflowRegistered
 from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.release import release_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,15 +57,20 @@ async def register(
     deliveries: EvmDeliveries | None = None,
     reports: EvmReports | None = None,
     other_chains: Iterable[int] = (),
+    drop_release: bool = False,
 ) -> Registration:
     """Register the definition and pay the fee, unless it is already the latest version and `again` is False.
 
     Consumers on the source chain are configured in `deliveries`, and consumers on destination chains in `reports`. For
     the chains in `other_chains`, existing consumers that the definition does not list are removed.
 
+    A definition without a release replaces a released version only with `drop_release`, because schedules would switch
+    at once to a version that the release's operators do not serve.
+
     Raises:
-        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), or the
-            definition has consumers and `deliveries` or `reports` is missing (INVALID_CONFIG).
+        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), the
+            definition has consumers and `deliveries` or `reports` is missing (INVALID_CONFIG), or it would replace a
+            release (RELEASE_DIFFERS).
         ChainError: An RPC request or a transaction failed.
     """
     if definition.consumers and deliveries is None:
@@ -80,7 +86,12 @@ async def register(
     check_addresses_match_chain(registration + consumers, chain.chain_id)
     await require_hash_storage(chain, definition)
     latest = await chain.latest_workflow(sender.account.address, definition.name)
-    if latest is not None and not again and _is_already_registered(latest, definition, trigger_sources):
+    if latest is not None and release_of(latest.definition) and not (release_of(definition) or drop_release):
+        detail = (
+            f"Version {latest.version} of {definition.name!r} is a release, and this definition has no code."
+        )
+        raise ConfigError(Reason.RELEASE_DIFFERS, detail)
+    if latest is not None and not again and is_already_registered(latest, definition, trigger_sources):
         gas_used = await match_storage(sender, latest.workflow_id, definition)
         if gas_used is not None:
             gas_used += await set_consumers(sender, deliveries, latest.workflow_id, definition)
@@ -99,9 +110,10 @@ async def register(
     return _build_registration(registered.event, True, registered.gas_used + consumer_gas, fee)
 
 
-def _is_already_registered(
+def is_already_registered(
     latest: RegisteredWorkflow, definition: WorkflowDefinition, sources: tuple[Address, ...]
 ) -> bool:
+    """Return True if the latest version has this definition, including its release, and these trigger sources."""
     has_same_hash = latest.definition_hash == definition_hash(definition)
     return has_same_hash and set(latest.authorized_triggers) == set(sources)
 

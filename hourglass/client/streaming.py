@@ -7,9 +7,11 @@ the execution.
 import asyncio
 import json
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Generic, TypeVar
 
@@ -24,6 +26,7 @@ from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
+from hourglass.workflow.series import decode_continuous
 from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES
 
 if TYPE_CHECKING:
@@ -42,6 +45,12 @@ MAX_FUTURE_SKEW_S = 60
 """The maximum number of seconds that a value's timestamp may be in the future. `StreamFeed` uses the same limit."""
 ATTEMPT_CACHE_SIZE = 64
 """The number of phase attempts whose signing parameters are cached."""
+VERSION_POLL_S = 1.0
+"""The minimum time between checks for a new version of the workflow."""
+MAX_PENDING_VERSIONS = 3
+"""The number of newer versions without values that a reader stays subscribed to."""
+SWITCH_GRACE_S, SWITCH_POLL_S = 2.0, 0.05
+"""How long a new version's first value waits for earlier ticks of the old version, and how often it checks."""
 
 log = Logger()
 
@@ -84,6 +93,9 @@ class StreamVerifier:
     async def check(self, proof: StreamProof) -> None:
         """Verify a proof. Raises RefusedError(CERTIFICATE_REJECTED) if it is invalid, or ChainError if a read fails."""
         chain, workflow, index = self.chain, self.registered, self.phase_index
+        if proof.version != workflow.version:
+            detail = f"The value is from version {proof.version} of the workflow, not {workflow.version}."
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         identity = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
         source = StreamSource(*identity, index, self.payload, workflow.operator_set(index))
         execution = proof.execution(source)
@@ -128,6 +140,8 @@ class StreamVerifier:
 class _LatestValue:
     """The latest verified value from any aggregator, shared between the reader tasks and the consumer."""
 
+    version: int
+    """The workflow version that is being read. It never decreases."""
     proof: StreamProof | None = None
     updated: asyncio.Event = field(default_factory=asyncio.Event)
     failure: BaseException | None = None
@@ -137,20 +151,41 @@ class _LatestValue:
     def time(self) -> int:
         return 0 if self.proof is None else self.proof.signed.time
 
+    def wants(self, version: int, time: int) -> bool:
+        """Return True for a later value of the current version, or for a newer version that has caught up."""
+        return time >= self.time if version > self.version else version == self.version and time > self.time
+
+    async def add(self, version: int, proof: StreamProof, interval_s: int) -> None:
+        """Record a verified value. Before switching versions, let the old one deliver the ticks in between."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SWITCH_GRACE_S):
+                while version > self.version and 0 < self.time < proof.signed.time - interval_s:
+                    await asyncio.sleep(SWITCH_POLL_S)
+        if self.wants(version, proof.signed.time):
+            self.version = version
+            if proof.signed.time > self.time:
+                self.proof = proof
+                self.updated.set()
+
     def on_reader_done(self, reader: "asyncio.Task[None]") -> None:
         """Record a reader task's exception and wake the consumer, which re-raises it."""
-        if not reader.cancelled():
+        if not reader.cancelled() and reader.exception() is not None:
             self.failure = reader.exception()
             self.updated.set()
 
 
 async def verified_proofs(
-    connection: Connection, registered: RegisteredWorkflow, phase_index: PhaseIndex, payload: bytes
+    connection: Connection,
+    registered: RegisteredWorkflow,
+    phase_index: PhaseIndex,
+    payload: bytes,
+    follow: bool = False,
 ) -> AsyncGenerator[StreamProof, None]:
     """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
 
-    All aggregators are read concurrently, so one that withholds values has no effect. Raises
-    ConfigError(INVALID_CONFIG) if there is no aggregator, the phase is not a stream, or the payload is too long.
+    All aggregators are read concurrently, so one that withholds values has no effect. With `follow`, the stream of the
+    same name in a later version takes over once it has a current value. Raises ConfigError(INVALID_CONFIG) if there is
+    no aggregator, the phase is not a stream, or the payload is too long.
     """
     # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
@@ -164,20 +199,16 @@ async def verified_proofs(
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
-    checks = StreamVerifier(connection.chain, registered, phase_index, payload)
-    token, latest = connection.sources.token, _LatestValue()
+    token, latest = connection.sources.token, _LatestValue(registered.version)
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    query = {"phase": definition.name, "payload": "0x" + payload.hex()}
-    path = f"/streams/0x{registered.workflow_id.hex()}/events"
     timeout = aiohttp.ClientTimeout(total=None, connect=RECONNECT_DELAY_S * 5, sock_read=READ_TIMEOUT_S)
     async with aiohttp.ClientSession(
         headers=headers, timeout=timeout, read_bufsize=MAX_LINE_BYTES
     ) as session:
-        readers = []
-        for url in urls:
-            reader = asyncio.create_task(_read_aggregator(session, url + path, query, checks, latest))
-            reader.add_done_callback(latest.on_reader_done)
-            readers.append(reader)
+        readers = _Readers(connection, session, definition.name, payload, latest)
+        readers.read(registered)
+        if follow:
+            readers.start(readers.follow_versions(registered))
         try:
             while True:
                 await latest.updated.wait()
@@ -187,37 +218,84 @@ async def verified_proofs(
                 if latest.proof is not None:
                     yield latest.proof
         finally:
-            for reader in readers:
-                reader.cancel()
-            await asyncio.gather(*readers, return_exceptions=True)
+            await readers.close()
 
 
-async def _read_aggregator(
-    session: "ClientSession", url: str, query: dict[str, str], checks: StreamVerifier, latest: _LatestValue
-) -> None:
-    """Read and verify values from one aggregator, reconnecting indefinitely."""
-    from aiohttp import ClientError
+@dataclass(slots=True)
+class _Readers:
+    """The tasks that read one stream: one for each aggregator and workflow version."""
 
-    last_error = ""
-    while True:
-        try:
-            async with session.get(url, params=query) as response:
-                if response.status != HTTPStatus.OK:
-                    raise ValueError((await response.text())[:200])
-                async for line in response.content:
-                    if line.startswith(SSE_DATA_PREFIX):
-                        proof = _parse_proof(line[len(SSE_DATA_PREFIX) :])
-                        if proof.signed.time > latest.time:
-                            await checks.check(proof)
-                        if proof.signed.time > latest.time:
-                            latest.proof = proof
-                            latest.updated.set()
-        except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
-            error_text = f"{type(error).__name__}: {error}"
-            if error_text != last_error:
-                log.warning("an aggregator tells no value", url=url, error=error_text)
-            last_error = error_text
-        await asyncio.sleep(RECONNECT_DELAY_S)
+    connection: Connection
+    session: "ClientSession"
+    phase_name: str
+    payload: bytes
+    latest: _LatestValue
+    _tasks: set["asyncio.Task[None]"] = field(default_factory=set)
+    _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
+
+    def start(self, work: Coroutine[None, None, None]) -> "asyncio.Task[None]":
+        """Start a task that `close` stops, and whose exception reaches the consumer."""
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(self.latest.on_reader_done)
+        return task
+
+    def read(self, registered: RegisteredWorkflow) -> None:
+        """Subscribe to this version on every aggregator, if it has the stream."""
+        for index, phase in enumerate(registered.definition.phases):
+            if phase.name == self.phase_name and phase.is_stream:
+                checks = StreamVerifier(self.connection.chain, registered, PhaseIndex(index), self.payload)
+                self._by_version[registered.version] = [
+                    self.start(self._read_aggregator(url, checks))
+                    for url in self.connection.sources.aggregators
+                ]
+
+    async def follow_versions(self, known: RegisteredWorkflow) -> None:
+        """Subscribe to each new version of the workflow, and unsubscribe from superseded ones."""
+        read_latest = partial(self.connection.chain.latest_workflow, known.creator, known.definition.name)
+        while True:
+            await asyncio.sleep(max(VERSION_POLL_S, self.connection.poll_interval_s))
+            newest = await self.connection.poll_until(read_latest)
+            if newest.version > known.version:
+                self.read(known := newest)
+            pending = [version for version in self._by_version if version > self.latest.version]
+            for version in self._by_version.keys() - {self.latest.version, *pending[-MAX_PENDING_VERSIONS:]}:
+                for task in self._by_version.pop(version):
+                    task.cancel()
+
+    async def close(self) -> None:
+        """Stop all tasks."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _read_aggregator(self, base_url: str, checks: StreamVerifier) -> None:
+        """Read and verify one version's values from one aggregator, reconnecting indefinitely."""
+        from aiohttp import ClientError
+
+        registered, latest, last_error = checks.registered, self.latest, ""
+        url = f"{base_url}/streams/0x{registered.workflow_id.hex()}/events"
+        query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
+        interval_s = decode_continuous(registered.definition.phases[checks.phase_index].metadata).interval_s
+        while True:
+            try:
+                async with self.session.get(url, params=query) as response:
+                    if response.status != HTTPStatus.OK:
+                        raise ValueError((await response.text())[:200])
+                    async for line in response.content:
+                        if line.startswith(SSE_DATA_PREFIX):
+                            proof = _parse_proof(line[len(SSE_DATA_PREFIX) :])
+                            if latest.wants(registered.version, proof.signed.time):
+                                await checks.check(proof)
+                                await latest.add(registered.version, proof, interval_s)
+            except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
+                error_text = f"{type(error).__name__}: {error}"
+                # A new version has no values until it is executed, which is not an error.
+                if error_text != last_error and registered.version == latest.version:
+                    log.warning("an aggregator tells no value", url=url, error=error_text)
+                    last_error = error_text
+            await asyncio.sleep(RECONNECT_DELAY_S)
 
 
 def _parse_proof(event: bytes) -> StreamProof:

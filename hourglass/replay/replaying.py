@@ -10,9 +10,10 @@ Each phase attempt gets these checks:
 """
 
 from collections import defaultdict
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from agent.handlers import Handlers
+from agent.performers.port import Reduction
 from agent.performers.reducing import BuiltinReducers
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import (
@@ -46,6 +47,7 @@ from hourglass.replay.operator_results import ReplayTools, recompute_result, was
 from hourglass.replay.recording import Recording
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Digest
+from hourglass.workflow.release import phase_with_release
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
 from messages.types import Attestation, Observation
 
@@ -85,9 +87,17 @@ def replay_definition(recording: Recording) -> ReplayFinding:
     )
 
 
+class _RecordedReducers(BuiltinReducers):
+    """The built-in reducers, also for a release's phases. Only a replay, which signs nothing, may do this."""
+
+    async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
+        phase = phase_with_release(reduction.phase, None)
+        return await super().reduce(replace(reduction, phase=phase), timeout_s)
+
+
 async def replay(recording: Recording, backend: Backend, entropy: Entropy) -> tuple[ReplayedAttempt, ...]:
     """Replay every phase attempt in start order, and return the findings for each."""
-    handlers = Handlers(BuiltinReducers(), REDUCE_TIMEOUT_S)
+    handlers = Handlers(_RecordedReducers(), REDUCE_TIMEOUT_S)
     tools = ReplayTools(recording.workflow, handlers, backend, entropy)
     return tuple([await _replay_attempt(attempt, tools) for attempt in attempts_of(recording)])
 

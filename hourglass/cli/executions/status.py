@@ -253,7 +253,9 @@ async def _read_phases(
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
     from hourglass.cli.executions.delivery_states import read_delivery_states
+    from hourglass.cli.release.history import short_digest
     from hourglass.records.phase_rows import phase_rows, task_row
+    from hourglass.workflow.release import release_of
 
     aggregator_phases = await asyncio.to_thread(fetch_phase_reports, network, execution_id)
     mailbox = await open_mailbox(chain, network.chain)
@@ -269,7 +271,11 @@ async def _read_phases(
     states = await read_delivery_states(chain, log, network, execution_id)
     if states is not None:
         rows = [row | {"delivery": "; ".join(map(str, states.get(row["phase"], ())))} for row in rows]
-    return f"Execution 0x{execution_id.hex()}: {execution.status.name}", execution.status.name, rows
+    title = f"Execution 0x{execution_id.hex()}: {execution.status.name}"
+    if (digest := release_of(workflow.definition)) is not None:
+        title += f", version {workflow.version}, release {short_digest(digest)}"
+        rows = [row | {"release": f"0x{digest.hex()}"} for row in rows]
+    return title, execution.status.name, rows
 
 
 async def _add_approvals(

@@ -73,6 +73,9 @@ async def stream(
     Values come from the aggregators, which are not trusted: the command verifies that a stake quorum signed each value.
     JSON output has one object per line, including the proof that a `StreamFeed` accepts.
 
+    Given a workflow's name, the command switches to each new version without missing a value. Given an ID, it reads
+    only that version.
+
     With --feed, the command also keeps that contract up to date, for readers that do not submit prices themselves.
     """
     set_up_lazy_logs(logging.WARNING)
@@ -92,7 +95,9 @@ async def stream(
         await updates.check()
 
     async def follow() -> None:
-        async with aclosing(verified_proofs(connection, registered, index, parse_payload(payload))) as proven:
+        is_name = workflow == registered.definition.name
+        proofs = verified_proofs(connection, registered, index, parse_payload(payload), follow=is_name)
+        async with aclosing(proofs) as proven:
             async for proof in proven:
                 if updates is None or await updates.update_if_due(proof):
                     _print_value(proof, output)

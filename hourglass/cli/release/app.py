@@ -1,14 +1,53 @@
 """The commands of `hourglass release`. Each imports its implementation lazily, to keep `--help` fast."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
+from hourglass.cli.common.confirmation import YesOption, require_consent
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.usage_errors import invalid_config
+
+if TYPE_CHECKING:
+    from hourglass.cli.release.switching import SwitchOptions
 
 app = typer.Typer()
+
+DIGEST_HELP = "The release's digest, or at least its first 8 hex digits."
+WaitOption = Annotated[
+    bool, typer.Option(help="Wait for a quorum. With --no-wait, register only if a quorum is already ready.")
+]
+TimeoutOption = Annotated[
+    float,
+    duration_option(
+        "--timeout", help="The maximum time to wait for a quorum, in seconds or with a unit, such as 2d."
+    ),
+]
+ForceOption = Annotated[
+    bool,
+    typer.Option(
+        "--force", help="Register even if no quorum is ready. New executions time out until one is."
+    ),
+]
+TriggerSourcesOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        help="An address that may trigger conditional phases, or `none`. Repeatable. Default: the trigger sources "
+        "of each workflow's latest version."
+    ),
+]
+MaxFeeOption = Annotated[
+    str | None,
+    typer.Option(
+        help="The maximum fee of each registration and each restarted stream, in ether or in whole units of the fee "
+        "vault's token."
+    ),
+]
 
 
 @app.command()
@@ -54,3 +93,144 @@ def verify(
 
     if not verify_project(digest, bundle, output):
         raise typer.Exit(Exit.FAILED)
+
+
+@app.command()
+async def publish(
+    context: AccountContext,
+    mirror: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="URL",
+            help="An https URL at which you host the file from `release build --file`. Repeatable, up to 4 times.",
+        ),
+    ] = None,
+    project: Annotated[
+        str | None,
+        typer.Option(
+            help="The label that groups this project's releases. Default: the first workflow's name."
+        ),
+    ] = None,
+    deposit: Annotated[
+        str | None,
+        typer.Option(
+            help="Also create the declared schedules that do not exist yet, each with this much ether."
+        ),
+    ] = None,
+    wait: WaitOption = True,
+    timeout_s: TimeoutOption = 600.0,
+    force: ForceOption = False,
+    trigger_source: TriggerSourcesOption = None,
+    max_fee: MaxFeeOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Publish the project's code to operators, and switch its workflows to it once a stake quorum is ready.
+
+    Builds the bundle, uploads it to the bus, announces it on-chain, waits for a quorum of every phase, and registers
+    each workflow's next version. Schedules then run that version, running streams are handed over without a gap, and
+    other executions finish on their own code.
+
+    Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
+    wait times out.
+    """
+    from hourglass.cli.project.settings import require_project
+    from hourglass.cli.release.publishing import publish_project
+    from hourglass.cli.release.switching import show_switch
+
+    folder, options = require_project(), _switch_options(wait, timeout_s, force, trigger_source, max_fee)
+    switch = await publish_project(
+        await context.payer(), folder, options, project=project, mirrors=mirror or (), deposit=deposit
+    )
+    show_switch(switch, output)
+    raise typer.Exit(switch.exit_code(options))
+
+
+@app.command()
+async def rollback(
+    context: AccountContext,
+    digest: Annotated[
+        str | None, typer.Argument(help=f"{DIGEST_HELP} Default: the previous release.")
+    ] = None,
+    project: Annotated[
+        str | None, typer.Option(help="The project to roll back, if the account has published several.")
+    ] = None,
+    wait: WaitOption = True,
+    timeout_s: TimeoutOption = 600.0,
+    force: ForceOption = False,
+    trigger_source: TriggerSourcesOption = None,
+    max_fee: MaxFeeOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Return to an earlier release, by registering its workflows and consumers again as new versions.
+
+    Needs no source, and runs none of the release's code. Schedules and streams switch as with `release publish`.
+    Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4 if a wait times
+    out.
+    """
+    from hourglass.cli.release.rollback import roll_back
+    from hourglass.cli.release.switching import show_switch
+
+    options = _switch_options(wait, timeout_s, force, trigger_source, max_fee)
+    switch = await roll_back(await context.payer(), digest, project, options)
+    show_switch(switch, output)
+    raise typer.Exit(switch.exit_code(options))
+
+
+@app.command()
+async def status(
+    context: Context,
+    digest: Annotated[str | None, typer.Argument(help=f"{DIGEST_HELP} Default: all releases.")] = None,
+    creator: CreatorOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Show each release's versions, how much stake has it ready, and what the other operators are waiting for."""
+    from hourglass.cli.release.status import load_history, show_status
+
+    await show_status(context, await load_history(context, creator), digest, output)
+
+
+@app.command(name="list")
+async def list_releases(
+    context: Context, creator: CreatorOption = None, output: Output = Format.table
+) -> None:
+    """List an account's announced releases and their versions, newest first. Reads only the chain."""
+    from hourglass.cli.release.status import load_history, show_list
+
+    show_list(await load_history(context, creator), output)
+
+
+@app.command()
+async def withdraw(
+    context: AccountContext,
+    digest: Annotated[str, typer.Argument(help=DIGEST_HELP)],
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """Withdraw an announcement, so that operators stop serving the release. An account can have 64 announcements.
+
+    Executions that still run the release may fail, and you can no longer roll back to it. The release of a workflow's
+    latest version cannot be withdrawn.
+    """
+    from hourglass.cli.release.history import require_releases, short_digest
+    from hourglass.cli.release.status import load_history
+
+    payer, history = await context.payer(), await load_history(context, None)
+    entry = history.find(digest)
+    if current := [version for version in history.versions_of(entry.digest) if history.is_latest(version)]:
+        raise invalid_config(
+            f"The latest version of {current[0].definition.name!r} runs release {short_digest(entry.digest)}: "
+            "publish another release, or roll back, first."
+        )
+    require_consent(f"Withdraw {short_digest(entry.digest)}? Executions that still run it may fail.", yes)
+    releases = await require_releases(payer.chain, payer.network.chain)
+    receipt = await payer.send(releases.withdraw(entry.digest))
+    show_record(output, {"withdrawn": f"0x{entry.digest.hex()}", "gas used": receipt.gas_used})
+
+
+def _switch_options(
+    wait: bool, timeout_s: float, force: bool, trigger_sources: list[str] | None, max_fee: str | None
+) -> "SwitchOptions":
+    from hourglass.cli.release.switching import SwitchOptions
+
+    addresses = tuple(parse_address_argument(text) for text in trigger_sources or () if text != "none")
+    return SwitchOptions(wait, timeout_s, force, addresses if trigger_sources else None, max_fee)

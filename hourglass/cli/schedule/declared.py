@@ -10,6 +10,7 @@ from hourglass.client.registration import register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_for
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
 from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.release import release_of, with_release
 
 
 async def start_declared_schedules(
@@ -21,6 +22,10 @@ async def start_declared_schedules(
     """
     async with quiet_payer(network) as payer:
         account, definition = await open_schedule_account(payer), workflow.compile()
+        latest = await payer.chain.latest_workflow(payer.address, workflow.name)
+        if latest is not None and with_release(latest.definition, None) == definition:
+            # Schedules need no new version, so keep the release that the latest version may name.
+            definition = with_release(definition, release_of(latest.definition))
         deliveries = await deliveries_for(definition, payer.chain, network.chain)
         reports = await reports_for(definition, payer.chain, network.chain)
         await register(payer.chain, payer.sender, definition, deliveries=deliveries, reports=reports)

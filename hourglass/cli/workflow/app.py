@@ -99,6 +99,13 @@ async def register(
     again: Annotated[
         bool, typer.Option("--again", help="Register a new version even if nothing has changed.")
     ] = False,
+    without_release: Annotated[
+        bool,
+        typer.Option(
+            "--without-release",
+            help="Replace a released version with one that operators serve from their own copy of the file.",
+        ),
+    ] = False,
     max_fee: MaxFeeOption = None,
     output: Output = Format.table,
 ) -> None:
@@ -107,9 +114,13 @@ async def register(
     Before registering, warns about likely mistakes. Afterwards, warns if too few operators serve the workflow. Pays the
     registration fee if the network has a fee vault. To run these checks and also check operator sets without
     registering, use `workflow validate`.
+
+    This command does not distribute code. If the latest version is a release and any bundled file has changed, it
+    refuses: use `release publish`.
     """
     from hourglass.cli.insurance.executions import print_fee
     from hourglass.cli.project.changes import review_contracts
+    from hourglass.cli.release.local_source import definition_to_register
     from hourglass.cli.workflow.review import offline_findings, print_warnings
     from hourglass.cli.workflow.serving_operators import check_serving_operators
     from hourglass.client.registration import register
@@ -124,6 +135,8 @@ async def register(
     triggers = tuple(map(parse_address_argument, trigger_source or ()))
     print_warnings(offline_findings(workflow, definition, triggers), definition)
     payer = await context.payer()
+    if not without_release:
+        definition = await definition_to_register(payer.chain, network.chain, payer.address, definition)
     deliveries = await deliveries_for(definition, payer.chain, network.chain)
     deliveries_address = None if deliveries is None else deliveries.address
     print_warnings(
@@ -132,11 +145,12 @@ async def register(
     reports = await reports_for(definition, payer.chain, network.chain)
     destination_chain_ids = [chain.chain_id for chain in network.chains]
     options = triggers, max_fee, again, print_fee, deliveries, reports, destination_chain_ids
-    registering = register(payer.chain, payer.sender, definition, *options)
+    registering = register(payer.chain, payer.sender, definition, *options, drop_release=without_release)
     registration = await await_with_progress(f"Registering {definition.name}", registering)
     with suppress(HourglassError):  # the workflow is already registered, so a failed check is not an error
         print_warnings(
-            await check_serving_operators(payer.chain, network, definition, without=""), definition
+            await check_serving_operators(payer.chain, network, definition, payer.address, without=""),
+            definition,
         )
     if not registration.is_new:
         print_note(

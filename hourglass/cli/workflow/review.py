@@ -17,6 +17,7 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
+from hourglass.cli.release.local_source import definition_on_network
 from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
@@ -114,12 +115,13 @@ async def _review_on_network(
     creator: Address | None,
 ) -> RegistrationReview:
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
+        definition = await definition_on_network(chain, network.chain, creator, definition)
         deliveries, missing = await _check_deliveries(chain, definition, network)
         network_review = await PlannedRegistration(chain, definition, triggers, creator, deliveries).review()
         contracts = await review_contracts(chain, definition, creator, deliveries)
         others = (*missing, *contracts, *await _check_hash_storage(chain, definition))
         others += await _check_destination_chains(chain, definition, network)
-        others += (*await check_serving_operators(chain, network, definition),)
+        others += (*await check_serving_operators(chain, network, definition, creator),)
         return replace(network_review, findings=(*network_review.findings, *others))
 
 

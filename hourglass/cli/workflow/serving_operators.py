@@ -1,6 +1,5 @@
 """Checks whether enough operators serve a workflow, using agents' reports on the bus and the operator tables."""
 
-import asyncio
 from collections.abc import Iterable, Mapping
 
 from hourglass.bus.port import StreamReader
@@ -11,27 +10,32 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.executions.open_records import read_from_bus
+from hourglass.cli.release.readiness import read_agent_notes
 from hourglass.cli.workflow.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight
-from messages.subjects import PHASES, agent_consumer, serves
+from hourglass.workflow.release import release_of
+from messages.releases import decode_release_state
+from messages.subjects import serves
 
 ServingStatus = Mapping[Address, bool | None]
 """Maps each operator to True if its agent serves the workflow definition, False if not, or None if unknown."""
 
-MAX_CONCURRENT_QUERIES = 16
-RECHECK_DELAY_S = 0.5
-"""The delay before checking an agent again. An agent briefly appears offline between two pull requests to the bus."""
 MAX_LISTED_OPERATORS = 10
 NO_BUS_ADVICE = "So it is unknown whether operators serve the workflow."
 
 
 async def check_serving_operators(
-    chain: EvmChain, network: NetworkConfig, definition: WorkflowDefinition, without: str = NO_BUS_ADVICE
+    chain: EvmChain,
+    network: NetworkConfig,
+    definition: WorkflowDefinition,
+    creator: Address | None = None,
+    without: str = NO_BUS_ADVICE,
 ) -> tuple[Finding, ...]:
     """Return findings about how much stake serves the workflow. Empty if the bus cannot be read.
 
+    A released definition is served only by agents that have exactly that release of `creator` ready.
     `without` is the advice shown to users who have no access to the bus. Raises ChainError.
     """
     sets = await operator_sets_of(chain, definition)
@@ -43,29 +47,29 @@ async def check_serving_operators(
         operator.address for table in tables.values() if table is not None for operator in table.operators
     }
     serving = await read_from_bus(
-        network, lambda bus: query_serving_operators(bus, members, definition), without
+        network, lambda bus: query_serving_operators(bus, members, definition, creator), without
     )
     return () if serving is None else evaluate_serving_stake(definition, sets, tables, serving)
 
 
 async def query_serving_operators(
-    bus: StreamReader, members: Iterable[Address], definition: WorkflowDefinition
+    bus: StreamReader,
+    members: Iterable[Address],
+    definition: WorkflowDefinition,
+    creator: Address | None = None,
 ) -> ServingStatus:
     """Query the bus to find out which of these operators' agents serve the workflow. Raises BusError."""
-    expected_hash, semaphore = definition_hash(definition), asyncio.Semaphore(MAX_CONCURRENT_QUERIES)
+    notes, digest = await read_agent_notes(bus, members), release_of(definition)
+    expected_hash = definition_hash(definition)
 
-    async def ask(operator: Address) -> bool | None:
-        async with semaphore:
-            consumer = await bus.consumer_state(PHASES.name, agent_consumer(operator))
-            if consumer is not None and not consumer.is_listening:
-                await asyncio.sleep(RECHECK_DELAY_S)
-                consumer = await bus.consumer_state(PHASES.name, agent_consumer(operator))
-        return (
-            serves(consumer.notes, expected_hash) if consumer is not None and consumer.is_listening else False
-        )
+    def is_serving(metadata: Mapping[str, str] | None) -> bool | None:
+        if metadata is None:
+            return False
+        if digest is None:
+            return serves(metadata, expected_hash)
+        return creator is not None and decode_release_state(metadata, creator, digest).is_ready
 
-    operators = list(members)
-    return dict(zip(operators, await asyncio.gather(*map(ask, operators)), strict=True))
+    return {operator: is_serving(metadata) for operator, metadata in notes.items()}
 
 
 def evaluate_serving_stake(
@@ -92,10 +96,17 @@ def evaluate_serving_stake(
             if phase_set == operator_set
         ]
         if not any(possible_stake):
-            text = (
-                f"No operator of set {operator_set} serves this definition: its phases would time out. Operators "
-                "must add the workflow to `workflows` in their settings, and their agents must be running."
-            )
+            if (digest := release_of(definition)) is not None:
+                text = (
+                    f"No operator of set {operator_set} has this source ready, which is release 0x{digest.hex()}. "
+                    "Publish it with `hourglass release publish`, or see `hourglass release status`."
+                )
+            else:
+                text = (
+                    f"No operator of set {operator_set} serves this definition: its phases would time out. Operators "
+                    "must add the workflow to `workflows` in their settings, and their agents must be running. If "
+                    "they accept your releases, use `hourglass release publish`."
+                )
             findings.append(Finding(Severity.WARNING, "nobody_serves", text))
             continue
         below_threshold = [

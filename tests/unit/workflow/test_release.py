@@ -64,11 +64,11 @@ def test_digest_in_any_phase_names_a_release() -> None:
     workflow = Workflow("example")
 
     @workflow.immediate(operator_set=1, timeout=60, threshold="67%")
-    def first(ctx: Context) -> int:
+    async def first(ctx: Context) -> int:
         return 1
 
     @workflow.immediate(operator_set=1, timeout=60, threshold="67%")
-    def second(ctx: Context) -> int:
+    async def second(ctx: Context) -> int:
         return 2
 
     plain = workflow.compile()

@@ -1,0 +1,204 @@
+"""Moves running streams to a workflow's latest version without a gap.
+
+An old execution is cancelled only after its replacement has a certified value. Every step is derived from the chain,
+so an interrupted handover resumes without starting a second replacement.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from typing import Literal
+
+from hourglass.certificate.digests import workflow_id
+from hourglass.chain.calls import CancelExecution
+from hourglass.cli.common.network import read_access_token
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.insurance.executions import print_fee
+from hourglass.cli.release.history import events_since
+from hourglass.client.connection import Connection
+from hourglass.client.execution import start
+from hourglass.client.streaming import verified_proofs
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.records.sources import Sources
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId
+from hourglass.workflow.series import decode_continuous
+
+MAX_VERSIONS = 64
+"""The number of recent versions that are searched for running streams."""
+OVERLAP_S = 5.0
+"""How long both executions produce values. Readers poll for a new version, and then for its first value, once a second.
+"""
+POLL_S = 0.5
+
+Starter = Literal["creator", "timed schedule", "other"]
+"""An initiator whose streams aggregators run. The creator can restart and cancel only those of the first two kinds."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunningStream:
+    """A running execution of a version that has a stream."""
+
+    start: WorkflowExecutionStarted
+    version: RegisteredWorkflow
+    starter: Starter
+
+
+@dataclass(frozen=True, slots=True)
+class Handover:
+    """The outcome for one execution of an earlier version."""
+
+    old: ExecutionId
+    state: Literal["replaced", "kept", "waiting"]
+    new: ExecutionId | None = None
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StreamMover:
+    """Hands the streams of one workflow over to its latest version, at the expense of the workflow's creator."""
+
+    payer: Payer
+    latest: RegisteredWorkflow
+    max_fee: str | None = None
+
+    async def move(self, timeout_s: float) -> list[Handover]:
+        """Replace the running streams of earlier versions. Raises ChainError, or ConfigError(FEE_NOT_MET).
+
+        An old execution keeps running if its replacement has no certified value within `timeout_s`.
+        """
+        running = [stream async for stream in self._running_streams()]
+        replacements = {
+            stream.start.payload: stream.start.execution_id
+            for stream in running
+            if stream.version.version == self.latest.version
+        }
+        outcomes, moving = [], []
+        for stream in running:
+            if stream.version.version == self.latest.version:
+                continue
+            if reason := self._reason_to_keep(stream):
+                outcomes.append(Handover(stream.start.execution_id, "kept", detail=reason))
+                continue
+            moving.append(stream.start)
+            if stream.start.payload not in replacements:
+                replacements[stream.start.payload] = await self._start_replacement(stream)
+        if not moving:
+            return outcomes
+        print_note(f"Waiting for the first certified values of version {self.latest.version}.")
+        waiting = self._live_payloads({old.payload for old in moving}, timeout_s)
+        live = await await_with_progress("Handing over the streams", waiting)
+        for old in moving:
+            if old.payload in live:
+                await self._cancel(old)
+                outcomes.append(Handover(old.execution_id, "replaced", replacements[old.payload]))
+            else:
+                detail = f"its replacement had no certified value within {timeout_s:g} s"
+                outcomes.append(Handover(old.execution_id, "waiting", replacements[old.payload], detail))
+        return outcomes
+
+    async def _running_streams(self) -> AsyncIterator[RunningStream]:
+        chain, latest = self.payer.chain, self.latest
+        identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
+        versions: dict[bytes, RegisteredWorkflow] = {}
+        for number in range(max(1, latest.version + 1 - MAX_VERSIONS), latest.version + 1):
+            version = await chain.workflow(workflow_id(*identity, number))
+            if version is not None and any(phase.is_stream for phase in version.definition.phases):
+                versions[version.workflow_id] = version
+        if not versions.keys() - {latest.workflow_id}:
+            return
+        longest_s = max(
+            sum(phase.timeout_s * phase.options.attempts for phase in version.definition.phases)
+            for version in versions.values()
+        )
+        since = ChainTime(max(0, (await chain.head()).timestamp - longest_s))
+        starters: dict[Address, Starter | None] = {}
+        async for logged in events_since(chain, since, "WorkflowExecutionStarted", (None, list(versions))):
+            if not isinstance(event := logged.event, WorkflowExecutionStarted):
+                continue
+            if event.initiator not in starters:
+                starters[event.initiator] = await self._classify(event.initiator)
+            if (starter := starters[event.initiator]) and await self._is_running(event.execution_id):
+                yield RunningStream(event, versions[event.workflow_id], starter)
+
+    async def _classify(self, initiator: Address) -> Starter | None:
+        """Return None for a third party, whose executions neither get a replacement nor count as one."""
+        chain, config, creator = self.payer.chain, self.payer.network.chain, self.latest.creator
+        if initiator == creator:
+            return "creator"
+        schedules = await open_schedules(chain, config)
+        if schedules is not None and await schedules.owner_of(initiator) == creator:
+            return "other" if (await schedules.get_overview(initiator)).is_for_events else "timed schedule"
+        deliveries = await open_deliveries(chain, config)
+        is_trusted = deliveries is not None and await deliveries.is_sponsored_starter(creator, initiator)
+        return "other" if is_trusted else None
+
+    def _reason_to_keep(self, stream: RunningStream) -> str:
+        """Return why the execution must finish on its own version, or "" if it can be replaced."""
+        old, new = stream.version, self.latest
+        if stream.starter == "other":
+            return f"{stream.start.initiator} started it, so this account cannot restart it"
+        if not all(phase.is_stream for phase in (*old.definition.phases, *new.definition.phases)):
+            return "the workflow also has phases that are not streams, which a restart would repeat or cancel"
+        # A feed is bound to a phase's index and operator set, and a reader to its name.
+        if any(
+            index not in new.definition.first_phases
+            or old.definition.phases[index].name != new.definition.phases[index].name
+            or old.operator_set(index) != new.operator_set(index)
+            for index in old.definition.first_phases
+        ):
+            return "the latest version renames or moves a stream, or changes its operator set"
+        if not self.payer.network.aggregators:
+            return "the network file has no `aggregators`, so a replacement's values cannot be checked"
+        return ""
+
+    async def _start_replacement(self, stream: RunningStream) -> ExecutionId:
+        payer, old = self.payer, stream.start
+        if stream.starter == "creator":
+            return await start(payer.chain, payer.sender, self.latest, old.payload, self.max_fee, print_fee)
+        # Through the schedule, so that its deposit pays and its overlap policy sees the new execution.
+        receipt = await payer.send(EvmSchedules.build_owner_call(old.initiator, "startNow"))
+        events = (logged.event for logged in receipt.events)
+        return next(event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
+
+    async def _live_payloads(self, payloads: set[bytes], timeout_s: float) -> set[bytes]:
+        """Return the payloads for which every stream of the latest version certifies a current value in time."""
+        network, chain, definition = self.payer.network, self.payer.chain, self.latest.definition
+        sources = Sources(network.aggregators, read_access_token(network), network.names)
+        connection, live = Connection(chain, None, POLL_S, sources=sources), set()
+        # A value that is more than one interval old may be the last of an execution that has stopped.
+        since = (await chain.head()).timestamp
+
+        async def wait_for_values(payload: bytes) -> None:
+            for index in definition.first_phases:
+                interval_s = decode_continuous(definition.phases[index].metadata).interval_s
+                async with aclosing(verified_proofs(connection, self.latest, index, payload)) as proofs:
+                    async for proof in proofs:
+                        if proof.signed.time + interval_s >= since:
+                            break
+            live.add(payload)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await asyncio.gather(*map(wait_for_values, payloads))
+        if live:
+            await asyncio.sleep(OVERLAP_S)
+        return live
+
+    async def _cancel(self, old: WorkflowExecutionStarted) -> None:
+        if not await self._is_running(old.execution_id):
+            return
+        if old.initiator == self.payer.address:
+            await self.payer.send(CancelExecution(old.execution_id))
+        else:
+            await self.payer.send(EvmSchedules.build_owner_call(old.initiator, "cancel", old.execution_id))
+
+    async def _is_running(self, execution_id: ExecutionId) -> bool:
+        view = await self.payer.chain.execution(execution_id)
+        return view is not None and view.status is ExecutionStatus.RUNNING

@@ -1,0 +1,130 @@
+"""A creator's releases and the workflow versions that name them, read from the chain alone."""
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from hourglass.chain import decoding
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.execution_events import block_at
+from hourglass.chain.releases import Announcement, EvmReleases, open_releases
+from hourglass.cli.common.progress import update_progress
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.releases.text import quoted
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
+from hourglass.workflow.release import release_of
+
+MIN_PREFIX_DIGITS = 8
+SHORT_DIGEST_BYTES = 6
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseHistory:
+    """One creator's announcements, and the versions registered since the first of them. Both are oldest first."""
+
+    creator: Address
+    announcements: tuple[Announcement, ...]
+    versions: tuple[RegisteredWorkflow, ...]
+
+    def versions_of(self, digest: bytes) -> list[RegisteredWorkflow]:
+        """Return the versions that name this release."""
+        return [version for version in self.versions if release_of(version.definition) == digest]
+
+    def is_latest(self, version: RegisteredWorkflow) -> bool:
+        """Return True if schedules and new executions use this version."""
+        name = version.definition.name
+        return all(
+            other.version <= version.version for other in self.versions if other.definition.name == name
+        )
+
+    def find(self, text: str) -> Announcement:
+        """Return the announcement with this digest, or digest prefix. Raises ConfigError."""
+        prefix = text.lower().removeprefix("0x").removeprefix("sha256:")
+        if len(prefix) < MIN_PREFIX_DIGITS:
+            raise invalid_config(
+                f"{quoted(text)} is too short: write at least {MIN_PREFIX_DIGITS} hex digits."
+            )
+        matches = [entry for entry in self.announcements if entry.digest.hex().startswith(prefix)]
+        if len(matches) != 1:
+            raise unknown_name(
+                f"{self.creator} has {len(matches) or 'no'} announced releases whose digest starts with "
+                f"{quoted(text)}: see `hourglass release list`."
+            )
+        return matches[0]
+
+    def rollback_target(self, project: str | None) -> Announcement:
+        """Return the release that was last registered, other than the project's newest one. Raises ConfigError.
+
+        The newest release is the last to have been registered for the first time. A rollback does not change that, so
+        repeating an interrupted rollback resumes it, and neither goes further back nor returns to the faulty release.
+        """
+        announced = {entry.digest: entry for entry in self.announcements if project in (None, entry.project)}
+        registered = [
+            announced[digest]
+            for version in self.versions
+            if (digest := release_of(version.definition)) is not None and digest in announced
+        ]
+        if len(projects := sorted({entry.project for entry in registered})) > 1:
+            raise invalid_config(
+                f"{self.creator} has several projects ({', '.join(projects)}): pass --project, or a digest."
+            )
+        by_first_registration = list(dict.fromkeys(registered))
+        if len(by_first_registration) <= 1:
+            raise unknown_name(
+                f"{self.creator} has no earlier release to return to: see `hourglass release list`."
+            )
+        return next(entry for entry in reversed(registered) if entry != by_first_registration[-1])
+
+
+async def require_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases:
+    """Return a client for `chain.releases`. Raises ConfigError(CONTRACT_MISSING) if that setting is absent."""
+    if (releases := await open_releases(chain, config)) is None:
+        raise ConfigError(
+            Reason.CONTRACT_MISSING,
+            "The network file does not set `chain.releases`. `hourglass deploy releases` deploys that contract.",
+        )
+    return releases
+
+
+async def read_history(releases: EvmReleases, creator: Address) -> ReleaseHistory:
+    """Read a creator's releases and versions. Raises ChainError."""
+    chain, announcements = releases.chain, await releases.announcements(creator)
+    versions = []
+    if announcements:
+        topics = (None, [creator.rjust(WORD_BYTES, b"\0")])
+        async for logged in events_since(chain, announcements[0].announced_at, "WorkflowRegistered", topics):
+            event = logged.event
+            if isinstance(event, WorkflowRegistered) and (version := await chain.workflow(event.workflow_id)):
+                versions.append(version)
+    return ReleaseHistory(creator, announcements, tuple(versions))
+
+
+async def events_since(
+    chain: EvmChain, since: ChainTime, name: str, indexed: Sequence[Sequence[bytes] | None]
+) -> AsyncIterator[LoggedEvent]:
+    """Yield the state machine's events with this name. `indexed` lists the accepted values of each indexed field."""
+    topics = [
+        None if values is None else [f"0x{value.hex()}" for value in values]
+        for values in ([chain.machine.topic(name)], *indexed)
+    ]
+
+    async def read(first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
+        query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
+        return await chain.logs(query | {"topics": topics}, partial(decoding.events, chain.machine))
+
+    first, last = await block_at(chain, since), (await chain.head()).number
+    async for start, events in read_in_ranges(read, first, last, size=wide_ranges()):
+        update_progress(start - first, last + 1 - first)
+        for logged in events:
+            yield logged
+
+
+def short_digest(digest: bytes) -> str:
+    """Return a prefix of the digest that the release commands accept in its place."""
+    return f"0x{digest[:SHORT_DIGEST_BYTES].hex()}"

@@ -1,0 +1,64 @@
+"""Decides which definition a local workflow file stands for on a network where the workflow may run as a release."""
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.releases import open_releases
+from hourglass.cli.project.settings import find_project
+from hourglass.cli.release.building import build_project
+from hourglass.errors import ConfigError, ReleaseError
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.release import release_of, with_release
+
+
+async def definition_on_network(
+    chain: EvmChain, config: ChainConfig, creator: Address | None, definition: WorkflowDefinition
+) -> WorkflowDefinition:
+    """Bind the definition to the digest of the current project's source, if the workflow is distributed as a release.
+
+    That is the case if its latest version is a release, or if the creator has announced exactly this source. Raises
+    ChainError, or ReleaseError if the latest version is a release and the project cannot be bundled.
+    """
+    if creator is None:
+        return definition
+    latest, releases = (
+        await chain.latest_workflow(creator, definition.name),
+        await open_releases(chain, config),
+    )
+    is_released = latest is not None and release_of(latest.definition) is not None
+    announced = {entry.digest for entry in await releases.announcements(creator)} if releases else set()
+    if not (is_released or announced) or (folder := find_project()) is None:
+        return definition
+    try:
+        bundle = build_project(folder)
+    except ReleaseError:
+        if is_released:
+            raise
+        return definition
+    if definition.name in bundle.manifest.names and (is_released or bundle.digest in announced):
+        return with_release(definition, bundle.digest)
+    return definition
+
+
+async def definition_to_register(
+    chain: EvmChain, config: ChainConfig, creator: Address, definition: WorkflowDefinition
+) -> WorkflowDefinition:
+    """Return the definition for `workflow register`: with the latest version's release, if it has one.
+
+    Raises ConfigError(RELEASE_DIFFERS) if the current project does not build that release.
+    """
+    latest = await chain.latest_workflow(creator, definition.name)
+    if latest is None or (released := release_of(latest.definition)) is None:
+        return definition
+    local = await definition_on_network(chain, config, creator, definition)
+    if definition_hash(local) != latest.definition_hash:
+        built = release_of(local)
+        source = "is not in the current project" if built is None else f"builds 0x{built.hex()}"
+        raise ConfigError(
+            Reason.RELEASE_DIFFERS,
+            f"Version {latest.version} of {definition.name!r} runs release 0x{released.hex()}, but this source "
+            f"{source}.",
+        )
+    return local

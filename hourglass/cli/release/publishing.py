@@ -1,0 +1,217 @@
+"""Publishes a project: builds its bundle, uploads and announces it, and switches its workflows to it."""
+
+import logging
+import re
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from hourglass.bus.nats import NatsBus
+from hourglass.bus.nats_store import NatsStore
+from hourglass.chain.releases import (
+    MAX_ANNOUNCEMENTS,
+    MAX_MIRROR_BYTES,
+    MAX_MIRRORS,
+    MAX_PROJECT_BYTES,
+    Announcement,
+    EvmReleases,
+)
+from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.progress import await_with_progress, update_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.executions.open_records import open_optional_bus
+from hourglass.cli.project.changes import review_contracts
+from hourglass.cli.project.settings import load_project
+from hourglass.cli.release.building import build_project
+from hourglass.cli.release.history import require_releases, short_digest
+from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
+from hourglass.cli.schedule.account import open_schedule_account
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
+from hourglass.cli.workflow.network_checks import PlannedRegistration
+from hourglass.cli.workflow.review import offline_findings, print_warnings
+from hourglass.errors import BusError, ConfigError
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
+from hourglass.releases.bundle import Bundle
+from hourglass.releases.text import quoted
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition_warnings import Severity
+from hourglass.workflow.release import with_release
+
+
+async def publish_project(
+    payer: Payer,
+    folder: Path,
+    options: SwitchOptions,
+    *,
+    project: str | None = None,
+    mirrors: Sequence[str] = (),
+    deposit: str | None = None,
+) -> Switch:
+    """Publish the project in this folder. Steps that an earlier run completed are skipped.
+
+    Args:
+        payer: The creator.
+        folder: The project folder.
+        options: How to wait and register.
+        project: The label of the announcement. Default: the name of the first workflow.
+        mirrors: HTTPS URLs of the bundle. If empty, an existing announcement keeps its mirrors.
+        deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
+
+    Raises:
+        ConfigError: An option or setting is invalid, or the state machine would reject a workflow.
+        ReleaseError: The project cannot be bundled.
+        DefinitionError: A workflow is invalid.
+        BusError: The bus is unreachable, or rejected the upload of a release without mirrors.
+        ChainError: An RPC request or a transaction failed.
+    """
+    check_mirrors(mirrors)
+    limits = None if deposit is None else parse_limits(payer.network, deposit, None, None)
+    releases = await require_releases(payer.chain, payer.network.chain)
+    bundle, workflows = build_project(folder), load_workflows(folder)
+    if not workflows:
+        raise invalid_config("The project has only TaskMailbox handlers, and a task cannot name a release.")
+    announced = await releases.announcements(payer.address)
+    known = next((entry for entry in announced if entry.digest == bundle.digest), None)
+    if known is None and len(announced) >= MAX_ANNOUNCEMENTS:
+        raise invalid_config(
+            f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
+            "`hourglass release withdraw`."
+        )
+    switch = Switch(known.project if known else project_label(project, workflows[0].name), bundle.digest)
+    print_note(
+        f"Release {short_digest(bundle.digest)} of {switch.project}: {len(bundle.files)} files, "
+        f"{len(bundle.data):,} bytes. Published files are public."
+    )
+    definitions = [await _review(payer, workflow, bundle.digest, options) for workflow in workflows]
+    async with open_bus(payer.network, options) as bus:
+        await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
+        await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
+        await switch_to(payer, bus, switch, definitions, options)
+    for workflow in workflows if switch.registrations else ():
+        starts = WorkflowStarts.from_workflow(workflow)
+        if starts and limits is not None:
+            creator = ScheduleCreator(
+                await open_schedule_account(payer), payer.address, workflow.name, *limits
+            )
+            switch.schedules += await creator.create(starts)
+        elif starts and switch.registrations[workflow.name].version == 1:
+            print_note(f"→ {workflow.name} declares schedules. To create them, publish with --deposit ETHER.")
+    return switch
+
+
+def load_workflows(folder: Path) -> list[Workflow]:
+    """Load the project's workflows that have phases, in the order of `hourglass.yaml`."""
+    loaded = {workflow.name: workflow for workflow in map(load_workflow, load_project(folder).specs(folder))}
+    return [workflow for workflow in loaded.values() if not workflow.has_only_tasks]
+
+
+def project_label(given: str | None, first_workflow: str) -> str:
+    """Return the label for an announcement. Raises ConfigError if the contract would reject the given one."""
+    if given is None:
+        return re.sub(r"[^!-~]", "-", first_workflow)[:MAX_PROJECT_BYTES]
+    if not re.fullmatch(rf"[!-~]{{1,{MAX_PROJECT_BYTES}}}", given):
+        raise invalid_config(
+            f"--project {quoted(given)} must have 1 to {MAX_PROJECT_BYTES} ASCII characters, without spaces."
+        )
+    return given
+
+
+def check_mirrors(mirrors: Sequence[str]) -> None:
+    """Raise ConfigError if the contract or agents would reject a mirror, or if its URL would publish a password."""
+    if len(mirrors) > MAX_MIRRORS:
+        raise invalid_config(f"There are {len(mirrors)} mirrors, and the limit is {MAX_MIRRORS}.")
+    for number, url in enumerate(mirrors, 1):
+        try:
+            parts = urlsplit(url)
+            is_valid = parts.scheme == "https" and bool(parts.hostname) and "@" not in parts.netloc
+        except ValueError:
+            is_valid = False
+        if not is_valid or not re.fullmatch(rf"[!-~]{{1,{MAX_MIRROR_BYTES}}}", url):
+            # The URL is not quoted, because it may contain a password.
+            raise invalid_config(
+                f"Mirror {number} must be an https URL of at most {MAX_MIRROR_BYTES} ASCII characters, without "
+                "spaces or a user name. It becomes public on the chain."
+            )
+
+
+@asynccontextmanager
+async def open_bus(network: NetworkConfig, options: SwitchOptions) -> AsyncIterator[NatsBus | None]:
+    """Connect to the bus. With `force`, yield None if that is impossible. Raises ConfigError or BusError otherwise."""
+    set_up_lazy_logs(logging.ERROR)
+    if options.force:
+        async with open_optional_bus(network) as optional:
+            yield optional if isinstance(optional, NatsBus) else None
+    elif network.bus is None:
+        raise invalid_config(
+            "The network file has no `bus` setting, so operators' readiness cannot be read. Add it, or pass --force "
+            "to register without that check."
+        )
+    else:
+        async with NatsBus.connect(network.bus) as bus:
+            yield bus
+
+
+async def _review(
+    payer: Payer, workflow: Workflow, digest: bytes, options: SwitchOptions
+) -> WorkflowDefinition:
+    """Return the definition to register, and print its warnings and fee. Raises ConfigError if it would be rejected.
+
+    This precedes the announcement, so that an author does not wait out operators' delays for an unusable release.
+    """
+    chain, config, plain = payer.chain, payer.network.chain, workflow.compile()
+    definition, latest = with_release(plain, digest), await chain.latest_workflow(payer.address, plain.name)
+    if latest is not None and latest.definition == definition:
+        return definition
+    triggers = options.trigger_sources
+    if triggers is None:
+        triggers = () if latest is None else latest.authorized_triggers
+    deliveries = await deliveries_for(definition, chain, config)
+    await reports_for(definition, chain, config)
+    deliveries_address = None if deliveries is None else deliveries.address
+    review = await PlannedRegistration(
+        chain, definition, triggers, payer.address, deliveries_address
+    ).review()
+    contracts = await review_contracts(chain, definition, payer.address, deliveries_address)
+    print_warnings([*offline_findings(workflow, plain, triggers), *review.findings, *contracts], definition)
+    if errors := [finding.text for finding in review.findings if finding.severity is Severity.ERROR]:
+        raise ConfigError(Reason.CALL_REFUSED, f"{plain.name!r} cannot be registered. {' '.join(errors)}")
+    if (prices := review.costs.prices) is not None:
+        print_note(f"Registering {plain.name} will cost {prices.currency.format_amount(prices.register)}.")
+    return definition
+
+
+async def _upload(payer: Payer, bus: NatsBus | None, bundle: Bundle, has_mirrors: bool) -> None:
+    if bus is None:
+        if not has_mirrors:
+            raise invalid_config("Without the bus, operators cannot download the release: pass --mirror.")
+        return
+    try:
+        await await_with_progress(
+            "Uploading", NatsStore(bus).put(payer.address, bundle.data, update_progress)
+        )
+    except BusError as error:
+        if not has_mirrors:
+            raise
+        print_note(f"! The bundle is not on the bus, so operators will use the mirrors. {error.detail}")
+
+
+async def _announce(
+    payer: Payer,
+    releases: EvmReleases,
+    project: str,
+    bundle: Bundle,
+    mirrors: tuple[str, ...],
+    known: Announcement | None,
+) -> None:
+    if known is None:
+        await payer.send(releases.announce(project, bundle.digest, len(bundle.data), mirrors), "Announcing")
+    elif mirrors and mirrors != known.mirrors:
+        await payer.send(releases.set_mirrors(bundle.digest, mirrors), "Changing the mirrors")

@@ -1,0 +1,71 @@
+"""Registers an earlier release again. Its definitions and consumers come from the chain, so none of its code runs."""
+
+from dataclasses import replace
+
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.release.history import read_history, require_releases, short_digest
+from hourglass.cli.release.publishing import open_bus
+from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.identifiers import ChainId, PhaseIndex
+from hourglass.workflow.release import release_of
+
+
+async def roll_back(payer: Payer, digest: str | None, project: str | None, options: SwitchOptions) -> Switch:
+    """Switch to the release with this digest, or by default to the previous one.
+
+    Raises ConfigError if there is no such release, and otherwise the errors of `switch_to`.
+    """
+    releases = await require_releases(payer.chain, payer.network.chain)
+    history = await await_with_progress("Reading the releases", read_history(releases, payer.address))
+    target = history.rollback_target(project) if digest is None else history.find(digest)
+    versions = {version.definition.name: version for version in history.versions_of(target.digest)}
+    if not versions:
+        raise unknown_name(
+            f"Release {short_digest(target.digest)} has not been registered since its announcement, so the chain "
+            "does not have its workflows: run `hourglass release publish` from its source."
+        )
+    if all(map(history.is_latest, versions.values())):
+        print_note(
+            f"Release {short_digest(target.digest)} is already current. To go further back, name a digest."
+        )
+    else:
+        listing = ", ".join(f"{name} version {version.version}" for name, version in versions.items())
+        print_note(f"Returning to release {short_digest(target.digest)} of {target.project}: {listing}.")
+    same_project = {entry.digest for entry in history.announcements if entry.project == target.project}
+    for version in filter(history.is_latest, history.versions):
+        if version.definition.name not in versions and release_of(version.definition) in same_project:
+            print_note(
+                f"! {version.definition.name} is not part of that release, and keeps its current code."
+            )
+    definitions = [await _with_settings(payer, version) for version in versions.values()]
+    switch = Switch(target.project, target.digest)
+    async with open_bus(payer.network, options) as bus:
+        await switch_to(payer, bus, switch, definitions, options)
+    return switch
+
+
+async def _with_settings(payer: Payer, version: RegisteredWorkflow) -> WorkflowDefinition:
+    """Return a version's definition with the settings that are stored outside it: consumers and hash-only storage."""
+    chain, network = payer.chain, payer.network
+    deliveries, reports = (
+        await open_deliveries(chain, network.chain),
+        await open_reports(chain, network.chain),
+    )
+    phases = []
+    for number, phase in enumerate(version.definition.phases):
+        key = version.workflow_id, PhaseIndex(number)
+        remote = [
+            await reports.consumer_of(*key, ChainId(destination.chain_id))
+            for destination in network.chains
+            if reports is not None
+        ]
+        local = None if deliveries is None else await deliveries.consumer_of(*key)
+        phases.append(replace(phase, consumer=local, remote_consumers=tuple(filter(None, remote))))
+    hash_only = await chain.hash_only_phases(version.workflow_id)
+    return replace(version.definition, phases=tuple(phases)).with_hash_only(hash_only or frozenset())

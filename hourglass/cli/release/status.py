@@ -1,0 +1,118 @@
+"""Prints a creator's releases: their versions, and which operators have them ready."""
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+import typer
+
+from hourglass.chain.releases import Announcement
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, format_timestamp, print_wrapped, show
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.executions.open_records import read_from_bus
+from hourglass.cli.project.settings import find_project
+from hourglass.cli.release.history import ReleaseHistory, read_history, require_releases, short_digest
+from hourglass.cli.release.publishing import load_workflows
+from hourglass.cli.release.readiness import Readiness, operators_of, read_agent_notes, read_quorums
+from hourglass.workflow.definition import WorkflowDefinition
+
+NO_BUS_CONSEQUENCE = "So it is unknown which operators have a release ready."
+NO_RELEASES = "There are no releases. → hourglass release publish"
+
+
+async def load_history(context: Context, creator: str | None) -> ReleaseHistory:
+    """Read the releases of this creator, or by default of the context's account. Raises ConfigError or ChainError."""
+    releases = await require_releases(await context.chain(), context.network.chain)
+    return await await_with_progress("Reading the releases", read_history(releases, context.address(creator)))
+
+
+def show_list(history: ReleaseHistory, output: Format) -> None:
+    """Print one row per release, newest first."""
+    entries = history.announcements[::-1]
+    if output is Format.json:
+        show(output, "", [_json_fields(history, entry) for entry in entries])
+        return
+    rows = [
+        {
+            "release": short_digest(entry.digest),
+            "project": entry.project,
+            "announced": format_timestamp(entry.announced_at),
+            "bytes": f"{entry.size:,}",
+            "versions": _versions_text(history, entry),
+        }
+        for entry in entries
+    ]
+    show(output, "" if rows else NO_RELEASES, rows)
+
+
+async def show_status(context: Context, history: ReleaseHistory, digest: str | None, output: Format) -> None:
+    """Print the readiness of one release, or of all, newest first."""
+    entries = history.announcements[::-1] if digest is None else (history.find(digest),)
+    chain, network = await context.chain(), context.network
+    quorums = [await read_quorums(chain, _definitions(history, entry)) for entry in entries]
+    operators = operators_of(quorum for needed in quorums for quorum in needed)
+    notes = await read_from_bus(network, lambda bus: read_agent_notes(bus, operators), NO_BUS_CONSEQUENCE)
+    states = [
+        None if notes is None or not needed else Readiness.of(needed, notes, history.creator, entry.digest)
+        for entry, needed in zip(entries, quorums, strict=True)
+    ]
+    if output is Format.json:
+        rows = [
+            _json_fields(history, entry) | {"readiness": None if state is None else state.as_json()}
+            for entry, state in zip(entries, states, strict=True)
+        ]
+        typer.echo(json.dumps(rows, indent=2))
+        return
+    if not entries:
+        print_wrapped(NO_RELEASES)
+    for entry, state in zip(entries, states, strict=True):
+        print_wrapped(
+            f"{short_digest(entry.digest)} {entry.project}: {_versions_text(history, entry)}", bold=True
+        )
+        if state is not None:
+            print_wrapped(f"  {'✓' if state.has_quorum else '✗'} {state.stake_text()}.")
+            for line in state.waiting_lines(network.names):
+                print_wrapped(f"    {line}")
+        elif notes is not None:
+            print_wrapped(
+                "  Its operator sets are not on the chain yet. → Run this command in the project's folder."
+            )
+
+
+def _definitions(history: ReleaseHistory, entry: Announcement) -> Sequence[WorkflowDefinition]:
+    """Return the release's definitions. Until it is registered, use the project's previous ones or the local files."""
+    same_project = [other for other in history.announcements[::-1] if other.project == entry.project]
+    for candidate in (entry, *same_project):
+        if versions := history.versions_of(candidate.digest):
+            return [version.definition for version in versions]
+    folder = find_project()
+    return [] if folder is None else [workflow.compile() for workflow in load_workflows(folder)]
+
+
+def _versions_text(history: ReleaseHistory, entry: Announcement) -> str:
+    listing = ", ".join(
+        f"{version.definition.name} v{version.version}{' (current)' if history.is_latest(version) else ''}"
+        for version in history.versions_of(entry.digest)
+    )
+    return listing or "not registered"
+
+
+def _json_fields(history: ReleaseHistory, entry: Announcement) -> dict[str, Any]:
+    versions = [
+        {
+            "workflow": version.definition.name,
+            "version": version.version,
+            "workflow id": f"0x{version.workflow_id.hex()}",
+            "current": history.is_latest(version),
+        }
+        for version in history.versions_of(entry.digest)
+    ]
+    return {
+        "digest": f"0x{entry.digest.hex()}",
+        "project": entry.project,
+        "announced at": entry.announced_at,
+        "size": entry.size,
+        "mirrors": list(entry.mirrors),
+        "versions": versions,
+    }

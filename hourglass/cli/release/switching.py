@@ -1,0 +1,194 @@
+"""Switches workflows to an announced release: waits for a ready quorum, registers them, and hands over streams."""
+
+import asyncio
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import typer
+
+from hourglass.bus.port import StreamReader
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, show_record
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.insurance.executions import print_fee
+from hourglass.cli.release.handover import Handover, StreamMover
+from hourglass.cli.release.readiness import Readiness, operators_of, read_agent_notes, read_quorums
+from hourglass.client.registration import Registration, is_already_registered, register
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+
+FIRST_POLL_S, MAX_POLL_S = 0.25, 5.0
+TABLE_REFRESH_S = 60.0
+"""How often the operator tables are read again during a wait, which can last for days."""
+HANDOVER_TIMEOUT_S = 120.0
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchOptions:
+    """The options that `release publish` and `release rollback` share."""
+
+    wait: bool = True
+    timeout_s: float = 600.0
+    """The time limit for a quorum to become ready."""
+    force: bool = False
+    """Register even if no quorum reports the release ready."""
+    trigger_sources: tuple[Address, ...] | None = None
+    """None keeps the trigger sources of each workflow's latest version."""
+    max_fee: str | None = None
+
+
+@dataclass(slots=True)
+class Switch:
+    """The outcome of a switch to a release."""
+
+    project: str
+    digest: bytes
+    readiness: Readiness | None = None
+    """None if the bus was not read."""
+    registrations: dict[str, Registration] = field(default_factory=dict)
+    """By workflow name. Empty if no quorum was ready."""
+    handovers: list[Handover] = field(default_factory=list)
+    schedules: list[dict[str, Any]] = field(default_factory=list)
+
+    def exit_code(self, options: SwitchOptions) -> Exit:
+        """Return TIMEOUT if a wait ended before the switch was complete."""
+        is_late = options.wait and not self.registrations
+        return (
+            Exit.TIMEOUT if is_late or any(step.state == "waiting" for step in self.handovers) else Exit.FINE
+        )
+
+
+async def switch_to(
+    payer: Payer,
+    bus: StreamReader | None,
+    switch: Switch,
+    definitions: Sequence[WorkflowDefinition],
+    options: SwitchOptions,
+) -> None:
+    """Register a release's definitions once a quorum is ready, and record the outcome in `switch`.
+
+    Raises ChainError, BusError, or ConfigError(FEE_NOT_MET).
+    """
+    chain, network = payer.chain, payer.network
+    before = [await chain.latest_workflow(payer.address, definition.name) for definition in definitions]
+    is_current = all(
+        latest is not None and is_already_registered(latest, definition, latest.authorized_triggers)
+        for latest, definition in zip(before, definitions, strict=True)
+    )
+    needs_quorum = not is_current and not options.force
+    if bus is not None:
+        timeout_s = options.timeout_s if needs_quorum and options.wait else 0.0
+        waiting = _wait_for_quorum(payer, bus, switch.digest, definitions, timeout_s)
+        switch.readiness = await await_with_progress("Waiting for operators", waiting)
+    if needs_quorum and not (switch.readiness and switch.readiness.has_quorum):
+        return
+    for definition in definitions:
+        # Read again, because the trigger sources may have changed during a long wait.
+        latest = await chain.latest_workflow(payer.address, definition.name)
+        kept_sources = () if latest is None else latest.authorized_triggers
+        registering = register(
+            chain,
+            payer.sender,
+            definition,
+            kept_sources if options.trigger_sources is None else options.trigger_sources,
+            options.max_fee,
+            tell=print_fee,
+            deliveries=await deliveries_for(definition, chain, network.chain),
+            reports=await reports_for(definition, chain, network.chain),
+            other_chains=[destination.chain_id for destination in network.chains],
+        )
+        switch.registrations[definition.name] = await await_with_progress("Registering", registering)
+    for registration in switch.registrations.values():
+        if (latest := await chain.workflow(registration.workflow_id)) is not None:
+            mover = StreamMover(payer, latest, options.max_fee)
+            switch.handovers += await mover.move(min(options.timeout_s, HANDOVER_TIMEOUT_S))
+
+
+async def _wait_for_quorum(
+    payer: Payer,
+    bus: StreamReader,
+    digest: bytes,
+    definitions: Sequence[WorkflowDefinition],
+    timeout_s: float,
+) -> Readiness:
+    """Poll the agents' reports until a quorum is ready or the time is up, and print each change."""
+    clock = asyncio.get_running_loop().time
+    deadline, delay_s, shown, refresh_at = clock() + timeout_s, FIRST_POLL_S, "", clock() + TABLE_REFRESH_S
+    quorums = await read_quorums(payer.chain, definitions)
+    while True:
+        if clock() >= refresh_at:
+            quorums, refresh_at = await read_quorums(payer.chain, definitions), clock() + TABLE_REFRESH_S
+        notes = await read_agent_notes(bus, operators_of(quorums))
+        readiness = Readiness.of(quorums, notes, payer.address, digest)
+        text = "\n  ".join([f"{readiness.stake_text()}.", *readiness.waiting_lines(payer.network.names)])
+        if text != shown:
+            print_note(shown := text)
+        if readiness.has_quorum or clock() >= deadline:
+            return readiness
+        await asyncio.sleep(min(delay_s, deadline - clock()))
+        delay_s = min(1.1 * delay_s, MAX_POLL_S)
+
+
+def show_switch(switch: Switch, output: Format) -> None:
+    """Print the outcome of a switch, and what remains to be done."""
+    fields: dict[str, Any] = {"project": switch.project, "digest": f"0x{switch.digest.hex()}"}
+    if output is Format.json:
+        typer.echo(json.dumps(fields | _json_fields(switch), indent=2))
+    else:
+        versions = ", ".join(
+            f"{name} version {registration.version}{'' if registration.is_new else ' (unchanged)'}"
+            for name, registration in switch.registrations.items()
+        )
+        fields["registered"] = versions or "not yet"
+        if replaced := [step for step in switch.handovers if step.state == "replaced"]:
+            fields["streams handed over"] = len(replaced)
+        if switch.schedules:
+            fields["schedules"] = ", ".join(row["schedule"] for row in switch.schedules)
+        show_record(output, fields)
+    for step in switch.handovers:
+        if step.state != "replaced":
+            print_note(f"! The stream 0x{step.old.hex()} continues on its own version: {step.detail}.")
+        if step.state == "waiting" and step.new is not None:
+            print_note(f"→ hourglass why 0x{step.new.hex()}, then run this command again.")
+    if not switch.registrations:
+        print_note(
+            "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "
+            "this command again to finish."
+        )
+
+
+def _json_fields(switch: Switch) -> dict[str, Any]:
+    workflows = [
+        {
+            "workflow": name,
+            "version": registration.version,
+            "new": registration.is_new,
+            "workflow id": f"0x{registration.workflow_id.hex()}",
+            "definition hash": f"0x{registration.definition_hash.hex()}",
+            "gas used": registration.gas_used,
+            "fee": registration.fee,
+        }
+        for name, registration in switch.registrations.items()
+    ]
+    streams = [
+        {
+            "execution": f"0x{step.old.hex()}",
+            "state": step.state,
+            "replacement": None if step.new is None else f"0x{step.new.hex()}",
+            "detail": step.detail,
+        }
+        for step in switch.handovers
+    ]
+    return {
+        "registered": bool(switch.registrations),
+        "readiness": None if switch.readiness is None else switch.readiness.as_json(),
+        "workflows": workflows,
+        "streams": streams,
+        "schedules": switch.schedules,
+    }
