@@ -1172,7 +1172,7 @@ class Reason(Enum):
     HTTP_LIMIT_EXCEEDED = (
         "http_limit_exceeded", Fault.AUTHOR,
         "An HTTP request or its response exceeds a limit.",
-        "The request or response is too large, or the author has too many unfinished requests.",
+        "The request's headers or body, or the response's body, is too large.",
         "Transfer less data, or ask the operators to raise the limit in their `egress` settings.",
     )
     HTTP_UNREACHABLE = (

@@ -77,9 +77,9 @@ class EgressConfig(StrictModel):
     """PEM file with the CA certificates that verify servers, instead of the system trust store."""
     max_request_bytes: int = Field(default=MAX_REQUEST_BYTES, ge=0, le=MAX_REQUEST_BYTES)
     """Maximum size of a request body."""
-    max_response_bytes: int = Field(default=4 * MIB, ge=1, le=32 * MIB)
+    max_response_bytes: int = Field(default=4 * MIB, ge=1, le=16 * MIB)
     """Maximum size of a response body, after decompression."""
-    max_concurrent: int = Field(default=16, ge=1, le=256)
+    max_concurrent: int = Field(default=16, ge=1, le=64)
     """Maximum number of requests in flight. Further requests wait."""
     requests_per_second: float = Field(default=50.0, gt=0, allow_inf_nan=False)
     """Maximum sustained request rate, including retries and redirects. One second's worth may be sent in a burst."""

@@ -95,9 +95,8 @@ class Gateway:
         timeouts = (request.timeout_s, self.config.timeout_s, max(0.0, deadline - now))
         timeout_s = min(timeout for timeout in timeouts if timeout is not None)
         try:
-            with self._limits.pending(len(request.body)):
-                async with asyncio.timeout(timeout_s):
-                    response = await self._send_with_retries(request, bound, now + timeout_s)
+            async with asyncio.timeout(timeout_s):
+                response = await self._send_with_retries(request, bound, now + timeout_s)
         except TimeoutError:
             raise RefusedError(
                 Reason.HTTP_TIMED_OUT, f"The request to {host} took over {timeout_s:.3g} s."

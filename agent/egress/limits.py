@@ -1,18 +1,12 @@
-"""Limits the number, concurrency and rate of one author's requests."""
+"""Limits the concurrency and rate of one author's requests."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
-
-from hourglass.errors import RefusedError
-from hourglass.reasons import Reason
-
-MAX_PENDING = 512
-MAX_PENDING_BYTES = 32 * 1024 * 1024
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 
 class RequestLimits:
-    """A bounded queue in front of a concurrency limit and a token bucket."""
+    """A concurrency limit and a token bucket. `CallServer` bounds the number of requests that wait for them."""
 
     def __init__(self, max_concurrent: int, per_second: float) -> None:
         self._slots = asyncio.Semaphore(max_concurrent)
@@ -20,24 +14,6 @@ class RequestLimits:
         self._interval_s = 1 / per_second
         self._burst_s = max(0.0, 1 - self._interval_s)
         self._next_at = float("-inf")
-        self._pending = self._pending_bytes = 0
-
-    @contextmanager
-    def pending(self, size: int) -> Iterator[None]:
-        """Count a request until it ends. Raises RefusedError if too many are waiting or in flight."""
-        if self._pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES:
-            raise RefusedError(
-                Reason.HTTP_LIMIT_EXCEEDED,
-                f"The author has {self._pending} unfinished requests of {self._pending_bytes:,} bytes; the limits "
-                f"are {MAX_PENDING} requests and {MAX_PENDING_BYTES:,} bytes.",
-            )
-        self._pending += 1
-        self._pending_bytes += size
-        try:
-            yield
-        finally:
-            self._pending -= 1
-            self._pending_bytes -= size
 
     @asynccontextmanager
     async def slot(self) -> AsyncIterator[None]:

@@ -68,14 +68,7 @@ def decode_headers(raw: Iterable[tuple[bytes, bytes]]) -> Headers:
 def parse_request(message: object, guard: AddressGuard, max_body_bytes: int) -> Request:
     """Validate a message in the format of `HttpChannel`. Raises RefusedError."""
     match message:
-        case [
-            str(method),
-            str(target),
-            [*pairs],
-            bytes(body),
-            int() | float() | None as timeout_s,
-            int() | None as retries,
-        ]:
+        case [str(method), str(target), [*pairs], bytes(body), timeout_s, retries]:
             pass
         case _:
             raise _invalid("The request is malformed.")

@@ -6,6 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.config import AgentConfig
+from agent.egress.config import EgressConfig
+from agent.egress.egress import LocalEgress
+from agent.egress.gateway import Gateway
 from agent.performers.code_files import CodeFiles
 from agent.performers.config import PerformerConfig
 from agent.performers.port import Performer, PerformerCall, Reduction
@@ -35,7 +38,7 @@ async def open_performer(
         if config.performer is not None:
             grpc_performer = await stack.enter_async_context(_open_grpc_performer(config.performer, operator))
         pythons = await stack.enter_async_context(
-            open_workflows(config.workflows, config.handler_environment)
+            open_workflows(config.workflows, config.handler_environment, config.egress)
         )
         with_task_handler = [python for python in pythons if python.has_task_handler]
         if grpc_performer is not None and with_task_handler:
@@ -63,7 +66,7 @@ async def open_performer(
 
 @asynccontextmanager
 async def open_workflows(
-    specs: Sequence[str], environment: Mapping[str, str]
+    specs: Sequence[str], environment: Mapping[str, str], policy: EgressConfig
 ) -> AsyncIterator[tuple[PythonPerformer, ...]]:
     """Start one worker process per folder of workflow files. Raises ConfigError if a workflow fails to load.
 
@@ -71,8 +74,10 @@ async def open_workflows(
     run each other's code.
     """
     async with AsyncExitStack() as stack:
+        egress = LocalEgress(await stack.enter_async_context(Gateway(policy)))
         starting = [
-            PythonPerformer.start(folder_specs, environment) for folder_specs in _group_by_folder(specs)
+            PythonPerformer.start(folder_specs, environment, egress=egress)
+            for folder_specs in _group_by_folder(specs)
         ]
         yield tuple([await stack.enter_async_context(context) for context in starting])
 

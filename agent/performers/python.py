@@ -18,12 +18,14 @@ from typing import Any, NoReturn
 
 import structlog
 
+from agent.egress.egress import Egress
 from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python_calls import Service
 from agent.performers.python_messages import (
     HANDLER_REASONS,
     LOAD_REASONS,
     Hello,
+    LoadedWorkflow,
     ProtocolError,
     parse_hello,
     permitted_reason,
@@ -34,7 +36,7 @@ from agent.sandbox.confinement import Confinement
 from agent.sandbox.output import escape
 from agent.sandbox.support import require_confined
 from hourglass.certificate.slots import ContractKind
-from hourglass.errors import ConfigError, HandlerError
+from hourglass.errors import ConfigError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.redaction import redact, truncate
@@ -69,6 +71,9 @@ class PythonPerformer:
     confinement: Confinement | None = None
     release: bytes | None = None
     """The digest of the release that the workflows belong to."""
+    egress: Egress | None = None
+    workflow_egress: dict[bytes | None, Egress] = field(default_factory=dict)
+    """The egress of each loaded workflow, by definition hash. The task handler's is under None."""
     _workflow_indices: dict[bytes, int | None] = field(default_factory=dict)
     """The worker's workflow index for each definition hash. None if a reload or restart no longer provides the
     definition.
@@ -101,6 +106,7 @@ class PythonPerformer:
         *,
         confinement: Confinement | None = None,
         release: bytes | None = None,
+        egress: Egress | None = None,
     ) -> AsyncIterator["PythonPerformer"]:
         """Start the worker process, and stop it on exit.
 
@@ -109,6 +115,7 @@ class PythonPerformer:
             environment: Variables for the worker process.
             confinement: The sandbox, which is applied before any workflow code is imported.
             release: A release's digest, which becomes part of each definition. A release handles no TaskMailbox tasks.
+            egress: Performs `ctx.http` requests. Without it, they fail with NO_HTTP.
 
         Raises:
             ConfigError: CODE_DOES_NOT_LOAD if a workflow fails to load, PERFORMER_CRASHED if the worker dies or times
@@ -118,7 +125,7 @@ class PythonPerformer:
         if release is not None and confinement is None:
             raise ValueError(f"release 0x{release.hex()} needs a confinement")
         async with asyncio.TaskGroup() as tasks:
-            performer = cls(tuple(specs), environment, tasks, confinement, release)
+            performer = cls(tuple(specs), environment, tasks, confinement, release, egress)
             try:
                 await performer._start()
                 yield performer
@@ -230,17 +237,28 @@ class PythonPerformer:
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition.hex()}.{changed}")
         return index
 
-    def _services(self, work: PerformerCall) -> dict[str, Service]:
+    def _services(
+        self, work: PerformerCall, definition: bytes | None, timeout_s: float
+    ) -> dict[str, Service]:
         """Return the agent's services that this call's code may use, by the name that the worker calls them."""
-        services: dict[str, Service] = {}
+        deadline = asyncio.get_running_loop().time() + timeout_s
+        services: dict[str, Service] = {"http": partial(self._serve_http, definition, deadline)}
         if work.chain is not None:
             services["chain"] = partial(serve_chain_read, work.chain.source)
         return services
 
+    async def _serve_http(self, definition: bytes | None, deadline: float, message: object) -> dict[str, Any]:
+        if (egress := self.workflow_egress.get(definition)) is None:
+            return {"reason": Reason.NO_HTTP.code, "detail": ""}
+        return await egress.serve(message, deadline)
+
     async def _request_for_call(self, work: PerformerCall, timeout_s: float, **request: Any) -> Value:
         definition = work.definition_hash if work.kind is ContractKind.PHASE else None
         return await self._request(
-            definition, timeout_s, self._services(work), request | build_worker_request(work)
+            definition,
+            timeout_s,
+            self._services(work, definition, timeout_s),
+            request | build_worker_request(work),
         )
 
     async def _request(
@@ -435,6 +453,7 @@ class PythonPerformer:
             raise ConfigError(
                 Reason.CODE_DOES_NOT_LOAD, "The release defined different workflows when it was loaded again."
             )
+        self.workflow_egress |= self._egress_of(hello.loaded)
         self._task_workflow_index = task_handlers[0] if task_handlers else None
         self.definitions = definitions
         indices = {definition: self.specs.index(spec) for spec, definition in definitions.items()}
@@ -446,6 +465,22 @@ class PythonPerformer:
             for phase, seconds in workflow.look_every
         }
         self.files = self.files_tried = sources
+
+    def _egress_of(self, loaded: Sequence[LoadedWorkflow]) -> dict[bytes | None, Egress]:
+        """Return the entries of `workflow_egress`. Raises ConfigError if a workflow's declarations are invalid."""
+        if self.egress is None:
+            return {}
+        workflows: dict[bytes | None, LoadedWorkflow] = {
+            workflow.definition: workflow for workflow in loaded if workflow.definition
+        }
+        workflows |= {None: workflow for workflow in loaded if workflow.takes_tasks}
+        try:
+            return {
+                key: self.egress.for_loaded_code(workflow.hosts, workflow.secrets)
+                for key, workflow in workflows.items()
+            }
+        except DefinitionError as error:
+            raise ConfigError(error.reason, self._error_text(error.detail)) from None
 
 
 def _require_bytes(value: Value) -> bytes:

@@ -24,6 +24,7 @@ HANDLER_REASONS = frozenset(
         Reason.RESULT_TOO_LARGE,
         Reason.INVALID_DEFINITION,
         Reason.NO_CHAIN,
+        Reason.HTTP_LIMIT_EXCEEDED,
     }
 )
 """The reasons that workflow code can cause by itself. It cannot blame the operator, a peer or the chain."""
@@ -141,6 +142,8 @@ class LoadedWorkflow(StrictModel):
         ],
         Field(max_length=MAX_PHASES),
     ]
+    hosts: tuple[str, ...] = ()
+    secrets: tuple[str, ...] = ()
 
 
 class Hello(StrictModel):

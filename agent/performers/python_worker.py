@@ -20,6 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
+from importlib import import_module
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -121,6 +122,8 @@ def describe(workflow: Workflow, release: bytes | None = None) -> Message:
     return {
         "takes_tasks": workflow.task_handler is not None,
         "definition": None if definition is None else definition_hash(definition),
+        "hosts": workflow.hosts,
+        "secrets": workflow.secrets,
         "look_every": [
             (phase.index, phase.look_every_s) for phase in workflow.phases if phase.look_every_s is not None
         ],
@@ -292,6 +295,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
 async def handle_request(workflows: list[Workflow], request: Message, call_agent: CallAgent) -> Message:
     """Handle one request and return its response. Failures become error responses."""
     chain = RemoteChainSource(partial(call_agent, "chain"))
+    request["http"] = partial(call_agent, "http")
     try:
         workflow = workflows[request["workflow"]]
         match request["kind"]:
@@ -385,6 +389,9 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
     sources = track_source_hashes(specs, import_paths)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
+        if any(workflow.hosts for workflow in workflows):
+            # Import httpx now rather than during the first call, which may be a one-second tick.
+            import_module("hourglass.workflow.http_client")
         send({"loaded": [describe(workflow, release) for workflow in workflows], "sources": sources})
     except Exception as error:
         reason = error.reason if isinstance(error, HourglassError) else Reason.CODE_DOES_NOT_LOAD

@@ -13,7 +13,7 @@ from generators.docstrings import parse_docstring, render_function, render_signa
 from generators.prose import NOTE, table
 from hourglass import client
 from hourglass.cli.config.schema import attribute_docstrings
-from hourglass.testing import handlers, network, story
+from hourglass.testing import handlers, mock_http, network, story
 from hourglass.workflow.starting_event import StartingEvent
 
 
@@ -70,7 +70,13 @@ SECTIONS = (
     Section(
         "Exceptions",
         "hourglass",
-        (hourglass.EarlyStop, hourglass.NoResultError, hourglass.ContractError, hourglass.ChainReadError),
+        (
+            hourglass.EarlyStop,
+            hourglass.NoResultError,
+            hourglass.ContractError,
+            hourglass.ChainReadError,
+            hourglass.HttpRefusedError,
+        ),
     ),
     Section(
         "Custom reducers",
@@ -96,6 +102,7 @@ SECTIONS = (
         "hourglass.testing.handlers",
         (handlers.context_for, handlers.agreed, handlers.logged),
     ),
+    Section("Mocking secrets", "hourglass.testing.mock_http", (mock_http.MockSecret,)),
     Section(
         "Testing on an in-memory network",
         "hourglass.testing.network",

@@ -1,6 +1,6 @@
 """Inspects a settings model's type annotations to find its sections, lists, maps and scalar values."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin
@@ -82,7 +82,11 @@ def iter_setting_paths(annotation: Any, path: SettingPath = ()) -> Iterator[Sett
 def iter_setting_values(value: object, path: SettingPath = ()) -> Iterator[tuple[SettingPath, object]]:
     """Yield (path, value) for every section, list and scalar in the settings, parents first."""
     yield path, value
-    parts = value if isinstance(value, BaseModel) else enumerate(value) if isinstance(value, tuple) else ()
+    parts: Iterable[tuple[str | int, object]] = (
+        value if isinstance(value, BaseModel) else enumerate(value) if isinstance(value, tuple) else ()
+    )
+    if isinstance(value, dict):
+        parts = ((name, part) for name, part in value.items() if isinstance(part, BaseModel))
     for name, part in parts:
         yield from iter_setting_values(part, (*path, name))
 

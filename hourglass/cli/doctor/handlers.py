@@ -11,7 +11,7 @@ from agent.signer.key_lock import locked_since
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, unclear, warns
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber
@@ -30,8 +30,10 @@ async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult
     settings = resources.settings
     if not isinstance(settings, AgentConfig) or not settings.workflows:
         return
-    loaded, files = await _load_workflows(settings)
+    loaded, files, secret_problems = await _load_workflows(settings)
     yield passes(f"{', '.join(settings.workflows)}: loaded.")
+    for name, problem in secret_problems.items():
+        yield fails(f"The secret {name} is missing. {problem}", Reason.SECRET_MISSING, about=name)
     changed = await asyncio.to_thread(_changed_files, settings, resources.keys, files)
     if changed:
         message = f"The running agent has older code than {', '.join(changed)}."
@@ -60,12 +62,20 @@ async def check_workflows(resources: NodeResources) -> AsyncIterator[CheckResult
         yield passes("Each workflow is registered in this version.", about="registered")
 
 
-async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, ...]]:
-    """Load the workflows, and return their definition hashes and source files. Raises ConfigError."""
+async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, ...], dict[str, str]]:
+    """Load the workflows, and return their definition hashes, source files and missing secrets. Raises ConfigError."""
     try:
-        async with open_workflows(settings.workflows, settings.handler_environment) as performers:
+        async with open_workflows(
+            settings.workflows, settings.handler_environment, settings.egress
+        ) as performers:
             definitions = frozenset[bytes]().union(*(performer.definition_hashes for performer in performers))
-            return definitions, tuple(path for performer in performers for path in performer.files)
+            problems = {
+                name: problem
+                for performer in performers
+                for egress in performer.workflow_egress.values()
+                for name, problem in egress.secret_problems().items()
+            }
+            return definitions, tuple(path for performer in performers for path in performer.files), problems
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.
         raise _first_error(group) from None

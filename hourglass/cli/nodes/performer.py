@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -40,6 +41,14 @@ def serve(
             help="Timeout for each handler call, in seconds or as a duration such as 10m.",
         ),
     ] = 600.0,
+    egress: Annotated[
+        Path | None,
+        typer.Option(
+            "--egress",
+            help="A YAML file with the contents of an agent's `egress` setting: secrets, private hosts and limits for "
+            "`ctx.http`. Default: public hosts and no secrets.",
+        ),
+    ] = None,
 ) -> None:
     """Serve a workflow's handlers as a gRPC performer until Ctrl-C or SIGTERM.
 
@@ -47,13 +56,17 @@ def serve(
     TaskMailbox tasks, and the other handlers run phases. Handlers inherit this command's environment. The command
     prints `ready` and the port once it accepts requests.
     """
-    asyncio.run(run_until_signal(_serve(workflow, listen, timeout), GRACE_S))
+    asyncio.run(run_until_signal(_serve(workflow, listen, timeout, egress), GRACE_S))
 
 
-async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
+async def _serve(workflow: str, listen: str, timeout_s: float, egress_file: Path | None) -> None:
+    from agent.egress.config import EgressConfig
+    from agent.egress.egress import LocalEgress
+    from agent.egress.gateway import Gateway
     from agent.performers.avs_process import INHERITED_VARIABLES
     from agent.performers.python import PythonPerformer
     from hourglass.cli.common.log_setup import set_up_logs
+    from hourglass.cli.config.loading import load_settings
     from hourglass.secrets.files import remember_environment
 
     try:
@@ -66,8 +79,10 @@ async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
     remember_environment(
         "environment", {name: os.environ[name] for name in os.environ.keys() - INHERITED_VARIABLES}
     )
+    policy = EgressConfig() if egress_file is None else load_settings(egress_file, EgressConfig)
     async with (
-        PythonPerformer.start((workflow,), dict(os.environ)) as performer,
+        Gateway(policy) as gateway,
+        PythonPerformer.start((workflow,), dict(os.environ), egress=LocalEgress(gateway)) as performer,
         serving(performer, listen, timeout_s, GRACE_S) as port,
     ):
         print_ready(port)

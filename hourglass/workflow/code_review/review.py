@@ -21,6 +21,7 @@ from hourglass.workflow.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.code_review.rules import (
     ENVIRONMENT,
     INDEXED,
+    NETWORK,
     NOT_AWAITED,
     NOT_IN_AFTER,
     OPERATOR,
@@ -29,6 +30,7 @@ from hourglass.workflow.code_review.rules import (
     CodeRule,
     find_blocking_rule,
     find_nondeterminism_rule,
+    find_socket_rule,
 )
 from hourglass.workflow.field_reducers import leaf_reducers
 from hourglass.workflow.identifiers import PhaseIndex
@@ -41,7 +43,8 @@ LOGGING_METHODS = ("debug", "info", "warning", "error", "exception", "critical",
 """Names of logging methods. Their arguments are not checked, because they cannot affect the result."""
 
 OPERATOR_ATTRIBUTES = ("hourglass.Context.operator", "hourglass.TaskContext.operator")
-"""The only context attribute that differs between operators."""
+"""The only context value that differs between operators."""
+CONTEXT_TYPES = ("hourglass.Context", "hourglass.TaskContext")
 
 RESULT_ACCESSORS = frozenset({"hourglass.Context.result", "hourglass.Context.has_result"})
 
@@ -230,7 +233,7 @@ class _FunctionChecker:
                 self.violations.append((node, UNDEFINED))
             case ast.Name(ctx=ast.Load()) | ast.Attribute(ctx=ast.Load()):
                 self._queue_callee(self.names.resolve(node), False)
-                self._check_operator_access(node)
+                self._check_context_access(node)
         for child in _runtime_children(node):
             self._check_node(child, is_on_loop)
 
@@ -241,8 +244,8 @@ class _FunctionChecker:
         rule = find_nondeterminism_rule(meaning.names, node) if self.visit.is_deterministic else None
         if rule is None and is_on_loop:
             rule = find_blocking_rule(meaning.names)
-        if rule is None and self.visit.is_deterministic:
-            rule = self._check_threaded_call(node)
+        if rule is None:
+            rule = find_socket_rule(meaning.names, node) or self._check_threaded_call(node)
         if rule is None and _has_ambiguous_indexing(node, self.names):
             rule = INDEXED
         if meaning.names & RESULT_ACCESSORS and node.args:
@@ -272,7 +275,8 @@ class _FunctionChecker:
                 | ast.Call(func=ast.Attribute(attr="run_in_executor"), args=[_, function, *arguments])
             ):
                 call = ast.Call(function, arguments, node.keywords)
-                return find_nondeterminism_rule(self.names.resolve(function).names, call)
+                find_rule = find_nondeterminism_rule if self.visit.is_deterministic else find_socket_rule
+                return find_rule(self.names.resolve(function).names, call)
         return None
 
     def _queue_callee(self, meaning: ResolvedName, is_on_loop: bool) -> None:
@@ -281,11 +285,13 @@ class _FunctionChecker:
             runs_there = is_on_loop or bool(function.__code__.co_flags & inspect.CO_COROUTINE)
             self.callees.append(_Visit(function, self.visit.is_deterministic, runs_there))
 
-    def _check_operator_access(self, node: ast.AST) -> None:
+    def _check_context_access(self, node: ast.AST) -> None:
         if not self.visit.is_deterministic or not isinstance(node, ast.Attribute):
             return
         if self.names.resolve(node).qualified_name in OPERATOR_ATTRIBUTES:
             self.violations.append((node, OPERATOR))
+        elif node.attr == "http" and self.names.resolve(node.value).qualified_name in CONTEXT_TYPES:
+            self.violations.append((node, NETWORK))
 
 
 def _runtime_children(node: ast.AST) -> Iterator[ast.AST]:

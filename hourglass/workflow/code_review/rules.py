@@ -32,6 +32,11 @@ NETWORK = CodeRule(
     "may return different data to each operator",
     "read it in an earlier coordination phase, or the chain through `ctx.chain`",
 )
+SOCKETS = CodeRule(
+    "sockets",
+    "opens its own connection, which fails in a release or any other confined handler",
+    "use `ctx.http`, and declare the host in `Workflow(..., hosts=[...])`",
+)
 FILES = CodeRule(
     "files",
     "may find different files on each operator's machine",
@@ -52,7 +57,7 @@ NOT_AWAITED = CodeRule("not_awaited", "is never awaited, so it does nothing", "w
 BLOCKING = CodeRule(
     "blocking",
     "blocks all other handlers while it waits",
-    "use `await asyncio.to_thread(…)`, or an async library",
+    "use `ctx.http` for requests, and otherwise `await asyncio.to_thread(…)` or an async library",
 )
 SLEEPING = CodeRule("blocking", "blocks all other handlers while it waits", "use `await asyncio.sleep(…)`")
 INDEXED = CodeRule(
@@ -68,7 +73,7 @@ RULE_NAMES = frozenset(
     rule.name
     for rule in (
         *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
-        *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER),
+        *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, SOCKETS),
     )
 )
 """The names of all rules."""
@@ -107,6 +112,8 @@ _NETWORK = _SYNC_HTTP | {
     "web3.Web3.eth.",
     "websockets.connect",
 }
+_SOCKETS = _NETWORK - {"socket.gethostname", *(f"httpx.AsyncClient.{verb}" for verb in _HTTP)}
+"""An `httpx.AsyncClient` that a function receives may be `ctx.http`, so only its construction counts."""
 _PATH_READS = ("exists", "glob", "is_dir", "is_file", "iterdir", "open", "read_bytes", "read_text", "stat")
 _FILES = {
     *(f"pathlib.{kind}.{verb}" for kind in ("Path", "PosixPath") for verb in _PATH_READS),
@@ -161,6 +168,12 @@ def find_nondeterminism_rule(names: Iterable[str], call: ast.Call) -> CodeRule |
         (HASH, _HASH),
     )
     return next((rule for rule, members in table if _matches_any(names, members)), None)
+
+
+def find_socket_rule(names: Iterable[str], call: ast.Call) -> CodeRule | None:
+    """Return the rule violated by a call that needs a socket, or None."""
+    has_transport = any(keyword.arg == "transport" for keyword in call.keywords)
+    return SOCKETS if _matches_any(names, _SOCKETS) and not has_transport else None
 
 
 def find_blocking_rule(names: Iterable[str]) -> CodeRule | None:

@@ -244,6 +244,18 @@ def edited_workflow(settings: dict[str, Any], folder: Path) -> None:
     settings["workflows"] = [f"{edited}:{name}"]
 
 
+def missing_secret(settings: dict[str, Any], folder: Path) -> None:
+    (folder / "keyed.py").write_text(
+        "from hourglass import TaskContext, Workflow\n"
+        "keyed = Workflow('keyed', hosts=['api.test'], secrets=['KEY'])\n"
+        "@keyed.task\n"
+        "async def handle(task: TaskContext) -> bytes: return b''\n",
+        "utf-8",
+    )
+    settings["workflows"] = [f"{folder}/keyed.py:keyed"]
+    settings["reload"] = True  # the running agent's older code is not the subject
+
+
 def missing_workflow(settings: dict[str, Any], _: Path) -> None:
     settings["workflows"] = ["nowhere.py:oracle"]
 
@@ -274,6 +286,7 @@ def no_folder(settings: dict[str, Any], folder: Path) -> None:
         (bus_key_of_another, "bus permissions", Reason.BUS_DENIED, "hourglass bus init", Grade.F),
         (other_workflow, "workflows", Reason.UNKNOWN_WORKFLOW, "`workflows`", Grade.D),
         (edited_workflow, "workflows", None, "Restart the agent", Grade.B),
+        (missing_secret, "workflows", Reason.SECRET_MISSING, "`egress.secrets`", Grade.D),
         (missing_workflow, "workflows", Reason.UNKNOWN_NAME, "spelling", Grade.F),
         (dead_performer, "performer", Reason.PERFORMER_UNREACHABLE, "`performer`", Grade.D),
         (no_folder, "journal", None, "on a durable disk", Grade.F),

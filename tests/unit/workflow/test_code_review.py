@@ -69,7 +69,7 @@ def rules(phase: str, *lines: str) -> list[str]:
         ("Random().random()", "chance"),
         ("uuid.uuid4()", "chance"),
         ("secrets.token_hex(4)", "chance"),
-        ("await price()", "network"),
+        ("await ctx.http.get(ctx.payload.decode())", "network"),
         ("open('prices.json')", "files"),
         ("HERE.with_name('prices.json').read_text()", "files"),
         ("os.environ['PRICE']", "environment"),
@@ -294,3 +294,22 @@ def test_a_finding_names_line_and_remedy_and_a_comment_silences_it() -> None:
     assert str(found).startswith(
         f"workflow.py, line {line}: `time.time()` differs between operators: use `ctx.deadline`"
     )
+
+
+@pytest.mark.parametrize("line", ["await ctx.http.get('https://api.test')", "dict(http_client=ctx.http)"])
+def test_ctx_http_is_reported_only_in_deterministic_handlers(line: str) -> None:
+    assert (rules(COMPUTES, line), rules(OBSERVES, line)) == (["network"], [])
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "await price()",
+        "await asyncio.to_thread(urllib.request.urlopen, 'https://api.test')",
+        "import aiohttp; aiohttp.ClientSession()",
+        "import httpx; httpx.AsyncClient()",
+        "import socket; socket.socket()",
+    ],
+)
+def test_own_connections_are_reported_in_observations(line: str) -> None:
+    assert rules(OBSERVES, line) == ["sockets"]

@@ -1,0 +1,560 @@
+"""`ctx.http` against servers on loopback. A fake resolver maps every name to them."""
+
+import asyncio
+import base64
+import gzip
+import html
+import json
+import ssl
+import zlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import httpx
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+from performer_work import phase, task
+from structlog.testing import capture_logs
+
+from agent.egress.config import EgressConfig
+from agent.egress.egress import Egress, LocalEgress
+from agent.egress.gateway import Gateway
+from agent.performers.python import PythonPerformer
+from hourglass import HttpRefusedError
+from hourglass.cli.nodes.node_start import exposed_secrets
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.secrets.redaction import redact, require_no_secret
+from hourglass.workflow.http_client import AgentClient
+from hourglass.workflow.permissions import placeholder_for
+from hourglass.workflow.phases import PhaseType
+
+TLS = Path(__file__).parents[2] / "tls"
+VALUE, ROTATED = "sk-Zq81xK4w9T/b7Hn2Lm5Rc+<e>", "sk-rotated-93Jd72Kq"
+KEY = placeholder_for("KEY")
+AUTH = {"Authorization": f"Bearer {KEY}"}
+HOSTS = ("api.test", "other.test")
+Reply = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+
+async def resolve_to_loopback(host: str) -> Sequence[str]:
+    return ["127.0.0.1"]
+
+
+@dataclass
+class World:
+    """A server, and gateways that reach it as `api.test` (which may receive KEY) and as `other.test`."""
+
+    file: Path
+    stack: AsyncExitStack
+    port: int = 0
+    replies: list[web.Response | Reply] = field(default_factory=list)
+    """The next responses. When there are none, the server responds with the request's number."""
+    seen: list[web.BaseRequest] = field(default_factory=list)
+    delays: list[float] = field(default_factory=list)
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        await request.read()
+        self.seen.append(request)
+        reply = self.replies.pop(0) if self.replies else web.Response(text=str(len(self.seen)))
+        return reply if isinstance(reply, web.Response) else await reply(request)
+
+    def url(self, host: str = "api.test", path: str = "/") -> str:
+        return f"http://{host}:{self.port}{path}"
+
+    def gateway(self, binding: dict[str, Any] | None = None, **policy: Any) -> Gateway:
+        async def record(delay_s: float) -> None:
+            self.delays.append(delay_s)
+
+        secrets = {"KEY": {"file": self.file, "hosts": ["api.test"], **(binding or {})}}
+        settings = {"secrets": secrets, "private_hosts": [*HOSTS, "undeclared.test"], **policy}
+        gateway = Gateway(EgressConfig.model_validate(settings), resolve=resolve_to_loopback, sleep=record)
+        self.stack.push_async_callback(gateway.close)
+        return gateway
+
+    def client(self, binding: dict[str, Any] | None = None, **policy: Any) -> httpx.AsyncClient:
+        return client_of(Egress(HOSTS, ["KEY", "ABSENT"], self.gateway(binding, **policy)))
+
+
+def client_of(egress: Egress) -> httpx.AsyncClient:
+    return AgentClient(partial(egress.serve, deadline=inf))
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    async with AsyncExitStack() as stack:
+        world = World(tmp_path / "key", stack)
+        world.file.write_text(VALUE + "\n")
+        world.port = (await stack.enter_async_context(RawTestServer(world.handle))).port
+        yield world
+
+
+async def refusal(request: Awaitable[object]) -> Reason:
+    with pytest.raises(HttpRefusedError) as raised:
+        await request
+    assert isinstance(raised.value, httpx.HTTPError)
+    assert VALUE not in str(raised.value)
+    return raised.value.reason
+
+
+def redirect(url: str, status: int = 302) -> web.Response:
+    return web.Response(status=status, headers={"Location": url})
+
+
+# ── Hosts and headers ─────────────────────────────────────────────────────────────────────────────────
+
+
+async def test_request_arrives_unchanged(world: World) -> None:
+    response = await world.client().post(world.url(path="/a%2Fb?x=%7E#top"), json={"a": 1})
+    (seen,) = world.seen
+    assert (seen.raw_path, await seen.read(), seen.content_type) == (
+        "/a%2Fb?x=%7E",
+        b'{"a":1}',
+        "application/json",
+    )
+    assert response.json() == 1
+
+
+async def test_undeclared_host_is_refused_also_after_redirect(world: World) -> None:
+    client = world.client()
+    assert await refusal(client.get(world.url("undeclared.test"))) is Reason.HOST_NOT_DECLARED
+    world.replies = [redirect(world.url("undeclared.test"))]
+    assert await refusal(client.get(world.url())) is Reason.HOST_NOT_DECLARED
+    assert len(world.seen) == 1
+
+
+async def test_declared_port_excludes_other_ports(world: World) -> None:
+    client = client_of(Egress([f"api.test:{world.port - 1}"], [], world.gateway()))
+    assert await refusal(client.get(world.url())) is Reason.HOST_NOT_DECLARED
+
+
+@pytest.mark.parametrize("url", ["http://api.test", "https://api.test", "https://127.0.0.1"])
+async def test_private_address_needs_the_operators_consent(world: World, url: str) -> None:
+    client = client_of(Egress(["api.test", "127.0.0.1"], [], world.gateway(private_hosts=[])))
+    assert await refusal(client.get(f"{url}:{world.port}/")) is Reason.ADDRESS_FORBIDDEN
+    assert not world.seen
+
+
+async def test_tls_certificate_is_verified(world: World) -> None:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(TLS / "localhost.pem", TLS / "localhost.key")
+    server = RawTestServer(world.handle)
+    await server.start_server(ssl=tls)
+    world.stack.push_async_callback(server.close)
+    trusting, other = (
+        client_of(Egress(["localhost"], [], world.gateway(private_hosts=["localhost"], ca_file=TLS / name)))
+        for name in ("localhost.pem", "stranger.pem")
+    )
+    assert (await trusting.get(f"https://localhost:{server.port}/")).text == "1"
+    with pytest.raises(httpx.ConnectError, match="certificate"):
+        await other.get(f"https://localhost:{server.port}/")
+
+
+async def test_credentials_do_not_follow_a_redirect_to_another_host(world: World) -> None:
+    world.replies = [redirect("/same"), redirect(world.url("other.test")), redirect(world.url())]
+    await world.client().get(world.url(), headers={"X-API-Key": KEY, "X-Own-Token": "own"})
+    sent = [(seen.headers.get("X-API-Key"), seen.headers.get("X-Own-Token")) for seen in world.seen]
+    assert sent == [(VALUE, "own"), (VALUE, "own"), (None, None), (None, None)]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {0: "TRACE"},
+        {0: "GET / HTTP/1.1\r\n"},
+        {2: [["Host", "other.test"]]},
+        {2: [["X-A", "a\r\nHost: other.test"]]},
+        {2: [["Transfer-Encoding ", "chunked"]]},
+        {2: [["X_Forwarded_Host", "other.test"]]},
+        {2: [["X-HTTP-Method-Override", "TRACE"]]},
+        {2: [["Upgrade", "h2c"]]},
+        {2: [[1, 2]]},
+        {3: "text"},
+        {4: float("nan")},
+        {4: "1"},
+        {5: -1},
+    ],
+)
+async def test_invalid_message_is_refused(world: World, changes: dict[int, Any]) -> None:
+    valid = ["GET", world.url(), [], b"", None, None]
+    message = [changes.get(index, item) for index, item in enumerate(valid)]
+    reply = await Egress(HOSTS, [], world.gateway()).serve(message, inf)
+    assert reply["reason"] == Reason.HTTP_REQUEST_INVALID.code
+    assert not world.seen
+
+
+async def test_agent_sets_the_framing_headers(world: World) -> None:
+    headers = [["Content-Length", "1"], ["Transfer-Encoding", "chunked"], ["Connection", "Authorization"]]
+    await Egress(HOSTS, [], world.gateway()).serve(["POST", world.url(), headers, b"body", None, None], inf)
+    (seen,) = world.seen
+    assert (seen.content_length, await seen.read()) == (4, b"body")
+    assert "Transfer-Encoding" not in seen.headers
+    assert "Connection" not in seen.headers
+
+
+async def test_cookies_last_for_one_call_and_never_come_from_a_secrets_host(world: World) -> None:
+    egress = Egress(HOSTS, [], world.gateway())
+    first, second = client_of(egress), client_of(egress)
+    world.replies = [web.Response(headers={"Set-Cookie": "session=1"}) for _ in HOSTS]
+    for client, host in [(first, host) for host in HOSTS] * 2 + [(second, "other.test")]:
+        await client.get(world.url(host))
+    assert [seen.headers.get("Cookie") for seen in world.seen[2:]] == [None, "session=1", None]
+
+
+# ── Limits, retries and caching ───────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("compress", [False, True])
+async def test_response_limit_applies_after_decompression(world: World, compress: bool) -> None:
+    headers = {"Content-Encoding": "gzip"} if compress else {}
+    world.replies = [
+        web.Response(body=gzip.compress(bytes(size)) if compress else bytes(size), headers=headers)
+        for size in (10_000, 10_001)
+    ]
+    client = world.client(max_response_bytes=10_000)
+    assert (await client.get(world.url("other.test"))).content == bytes(10_000)
+    assert await refusal(client.get(world.url("other.test"))) is Reason.HTTP_LIMIT_EXCEEDED
+
+
+@pytest.mark.parametrize("size", [101, 2**20 + 1])
+async def test_large_request_is_refused(world: World, size: int) -> None:
+    request = world.client(max_request_bytes=100).post(world.url(), content=bytes(size))
+    assert await refusal(request) is Reason.HTTP_LIMIT_EXCEEDED
+
+
+async def stall(request: web.BaseRequest) -> web.Response:
+    """Respond only after the client has disconnected."""
+    while request.transport is not None:
+        await asyncio.sleep(0.01)
+    return web.Response()
+
+
+async def test_shortest_of_timeout_policy_and_deadline_applies(world: World) -> None:
+    world.replies = [stall] * 3
+    deadline = asyncio.get_running_loop().time() + 0.05
+    for request in (
+        AgentClient(partial(Egress(HOSTS, [], world.gateway()).serve, deadline=deadline)).get(world.url()),
+        world.client().get(world.url(), timeout=0.05),
+        world.client(timeout_s=0.05).get(world.url(), timeout=None),
+    ):
+        with pytest.raises(httpx.TimeoutException, match=r"over 0(\.0\d*)? s"):
+            await request
+
+
+async def test_releases_share_their_authors_concurrency_limit(world: World) -> None:
+    gateway = world.gateway(max_concurrent=1)
+    first, second = (client_of(Egress(HOSTS, [], gateway)) for _ in range(2))
+    world.replies = [stall]
+    holding = asyncio.create_task(first.get(world.url()))
+    while not world.seen:
+        await asyncio.sleep(0.01)
+    with pytest.raises(httpx.TimeoutException):
+        await second.get(world.url(), timeout=0.05)
+    assert (await world.client().get(world.url())).text == "2"  # another author
+    holding.cancel()
+    assert (await second.get(world.url())).text == "3"
+
+
+async def test_rate_limit_delays_requests(world: World) -> None:
+    client = world.client(requests_per_second=0.01)
+    await client.get(world.url())
+    with pytest.raises(httpx.TimeoutException):
+        await client.get(world.url(), timeout=0.05)
+    assert len(world.seen) == 1
+
+
+@pytest.mark.parametrize(
+    ("method", "status", "options", "requests"),
+    [
+        ("GET", 503, {}, 3),
+        ("GET", 503, {"extensions": {"retries": 0}}, 1),
+        ("GET", 503, {"extensions": {"retries": 9}}, 3),
+        ("GET", 404, {}, 1),
+        ("POST", 503, {}, 1),
+        ("POST", 503, {"headers": {"Idempotency-Key": "1"}}, 3),
+        ("POST", 429, {}, 3),
+    ],
+)
+async def test_only_safe_requests_are_retried(
+    world: World, method: str, status: int, options: dict[str, Any], requests: int
+) -> None:
+    world.replies = [web.Response(status=status) for _ in range(4)]
+    assert (await world.client().request(method, world.url(), **options)).status_code == status
+    assert len(world.seen) == requests
+    assert world.delays == sorted(world.delays)
+
+
+async def test_post_is_not_resent_after_a_broken_connection(world: World) -> None:
+    async def hang_up(request: web.BaseRequest) -> web.Response:
+        assert request.transport is not None
+        request.transport.abort()
+        return web.Response()
+
+    world.replies = [hang_up]
+    with pytest.raises(httpx.ReadError):
+        await world.client().post(world.url())
+    assert len(world.seen) == 1
+
+
+@pytest.mark.parametrize(
+    ("value", "status", "delays"),
+    [("7", 200, [7.0]), ("31", 429, []), ("9" * 500, 429, []), ("Fri, 01 Jan 2100 00:00:00 GMT", 429, [])],
+    ids=["in-time", "too-late", "huge", "date"],
+)
+async def test_retry_after_is_honoured(world: World, value: str, status: int, delays: list[float]) -> None:
+    world.replies = [web.Response(status=429, headers={"Retry-After": value})]
+    assert ((await world.client().get(world.url())).status_code, world.delays) == (status, delays)
+
+
+async def test_cache_never_crosses_authors_secrets_or_permissions(world: World) -> None:
+    gateway, cached = world.gateway(), {"Cache-Control": "max-age=600"}
+    client = client_of(Egress(HOSTS, ["KEY"], gateway))
+
+    async def fetch(client: httpx.AsyncClient, headers: dict[str, str]) -> str:
+        return (await client.get(world.url(), headers=headers)).text
+
+    assert [await fetch(client, headers) for headers in (cached | AUTH, cached | AUTH, cached, AUTH)] == [
+        *"1123"
+    ]
+    assert await fetch(world.client(), cached | AUTH) == "4"
+    undeclared = client_of(Egress(HOSTS, [], gateway))
+    assert await refusal(fetch(undeclared, cached | AUTH)) is Reason.SECRET_NOT_ALLOWED
+    world.file.write_text(ROTATED)
+    assert await fetch(client, cached | AUTH) == "5"
+
+
+async def test_full_cache_evicts(world: World) -> None:
+    client = world.client(cache_bytes=2_000)
+    client.headers["Cache-Control"] = "max-age=600"
+    assert [(await client.get(world.url(path=path))).text for path in ("/a", "/a", "/b", "/a")] == [*"1123"]
+
+
+# ── Secrets ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+async def test_secret_is_inserted_where_the_operator_allows(world: World) -> None:
+    client = world.client({"query": ["apikey"], "path_prefix": "/v2/"})
+    await client.post(world.url(path=f"/v2/{KEY}/x"), params={"apikey": KEY}, headers=AUTH, content=KEY)
+    await client.get(world.url(), auth=("user", KEY))
+    seen, basic = world.seen
+    assert (seen.headers["Authorization"], seen.query["apikey"]) == (f"Bearer {VALUE}", VALUE)
+    assert (seen.url.parts, await seen.text()) == (("/", "v2", VALUE, "x"), KEY)
+    assert basic.headers["Authorization"] == "Basic " + base64.b64encode(f"user:{VALUE}".encode()).decode()
+
+
+@pytest.mark.parametrize(
+    ("host", "path", "headers"),
+    [
+        ("other.test", "/", AUTH),
+        ("api.test", f"/?q={KEY}", {}),
+        ("api.test", f"/?apikey=padding{KEY}", {}),
+        ("api.test", f"/?apikey=padding&apikey={KEY}", {}),
+        ("api.test", f"/search/{KEY}", {}),
+        ("api.test", "/", {"User-Agent": KEY}),
+        ("api.test", "/", {"Authorization": f"padding {KEY}"}),
+        ("api.test", "/", {"Authorization": KEY + KEY}),
+        ("api.test", "/", [("X-API-Key", "padding"), ("X_API_Key", "padding"), ("x-api-key", KEY)]),
+        ("api.test", "/", {"Authorization": placeholder_for("UNDECLARED")}),
+        ("api.test", "/", {"Range": "bytes=0-3"}),
+    ],
+)
+async def test_request_that_could_expose_a_secret_is_not_sent(
+    world: World, host: str, path: str, headers: Any
+) -> None:
+    client = world.client({"query": ["apikey"], "path_prefix": "/v2/"})
+    assert await refusal(client.get(world.url(host, path), headers=headers)) is Reason.SECRET_NOT_ALLOWED
+    assert not world.seen
+
+
+ECHOES = {
+    "plain": VALUE.encode(),
+    "upper": VALUE.upper().encode(),
+    "json": json.dumps(VALUE).replace("/", "\\/").encode(),
+    "html": html.escape(VALUE).encode(),
+    "url": quote(VALUE, safe="").encode(),
+    "all-percent": "".join(f"%{byte:02X}" for byte in VALUE.encode()).encode(),
+    "hex": VALUE.encode().hex().encode(),
+    "utf-16": VALUE.encode("utf-16-be"),
+    **{f"base64-{offset}": base64.b64encode(b"x" * offset + VALUE.encode()) for offset in range(3)},
+}
+
+
+@pytest.mark.parametrize("echo", ECHOES)
+async def test_echo_is_scrubbed_even_if_the_request_had_no_secret(world: World, echo: str) -> None:
+    world.replies = [web.Response(status=401, body=ECHOES[echo])]
+    body = (await world.client().get(world.url())).content
+    assert KEY.encode() in body
+    assert len(body) <= len(KEY) + 6
+
+
+@pytest.mark.parametrize(("encoding", "compress"), [("gzip", gzip.compress), ("deflate", zlib.compress)])
+async def test_compressed_echo_is_scrubbed_and_its_length_hidden(
+    world: World, encoding: str, compress: Callable[[bytes], bytes]
+) -> None:
+    world.replies = [web.Response(body=compress(VALUE.encode()), headers={"Content-Encoding": encoding})]
+    response = await world.client().get(world.url(), headers=AUTH | {"Accept-Encoding": "br"})
+    assert (response.text, response.headers["Content-Length"]) == (KEY, str(len(KEY)))
+    assert world.seen[0].headers["Accept-Encoding"] == "identity"
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        {"status": 206, "text": VALUE[:9]},
+        {"body": gzip.compress(VALUE.encode())},
+        {"body": VALUE.encode(), "headers": {"Content-Encoding": "br"}},
+        {"body": gzip.compress(VALUE.encode())[:-12], "headers": {"Content-Encoding": "gzip"}},
+    ],
+    ids=["range", "archive", "brotli", "truncated"],
+)
+async def test_response_that_cannot_be_scrubbed_is_withheld(world: World, reply: dict[str, Any]) -> None:
+    world.replies = [web.Response(**reply)]
+    with pytest.raises(httpx.TransportError):
+        await world.client(retries=0).get(world.url(), headers=AUTH)
+
+
+async def test_echo_in_headers_and_redirects_is_scrubbed(world: World) -> None:
+    target = world.url("other.test", f"/?key={quote(VALUE)}")
+    world.replies = [redirect(target), redirect(target)]
+    client = world.client()
+    response = await client.get(world.url(), headers=AUTH, follow_redirects=False)
+    assert response.headers["Location"].endswith(f"?key={KEY}")
+    assert await refusal(client.get(world.url(), headers=AUTH)) is Reason.SECRET_NOT_ALLOWED
+    assert len(world.seen) == 2
+
+
+async def test_error_quotes_neither_the_url_nor_a_malformed_response(world: World) -> None:
+    async def babble(request: web.BaseRequest) -> web.Response:
+        assert request.transport is not None
+        request.transport.write(f"{VALUE}\r\n\r\n".encode())
+        request.transport.close()
+        return web.Response()
+
+    world.replies = [babble]
+    with capture_logs() as logs, pytest.raises(httpx.ReadError) as raised:
+        await world.client({"query": ["k"]}).post(world.url(), params={"k": KEY})
+    assert VALUE[3:12] not in f"{raised.value!r} {logs}"
+
+
+async def test_parts_of_a_secret_confirm_nothing(world: World) -> None:
+    world.file.write_text(value := "Zq81xK4w9T:b7Hn2Lm5Rc;token=Pw04Yv6Ds3")
+    guesses = " ".join(value[start:end] for start in range(len(value)) for end in range(start, len(value)))
+    guesses += f" {value[1:]}"
+    world.replies = [web.Response(text=guesses)]
+    assert (await world.client().get(world.url(), headers=AUTH)).text == redact(guesses) == guesses
+    require_no_secret(guesses.encode())
+    assert redact(value) == "…"
+    with pytest.raises(HandlerError) as raised:
+        require_no_secret(value.encode())
+    assert raised.value.reason is Reason.SECRET_IN_RESULT
+
+
+async def test_rotation_needs_no_restart_and_the_old_value_stays_hidden(world: World) -> None:
+    client = world.client()
+    await client.get(world.url(), headers=AUTH)
+    world.file.write_text(ROTATED)
+    world.replies = [web.Response(text=f"{VALUE} {ROTATED}")]
+    assert (await client.get(world.url(), headers=AUTH)).text == f"{KEY} {KEY}"
+    assert [seen.headers["Authorization"] for seen in world.seen] == [f"Bearer {VALUE}", f"Bearer {ROTATED}"]
+
+
+@pytest.mark.parametrize("content", [None, "", "short", "aaaaaaaaaaaa", "two\nlines of text"])
+async def test_missing_secret_is_reported_until_it_is_supplied(world: World, content: str | None) -> None:
+    world.file.unlink()
+    if content is not None:
+        world.file.write_text(content)
+    gateway = world.gateway()
+    egress = Egress(HOSTS, ["KEY", "ABSENT"], gateway)
+    assert egress.missing_secrets() == ("ABSENT", "KEY")
+    with pytest.raises(HttpRefusedError) as raised:
+        await client_of(egress).get(world.url(), headers=AUTH)
+    assert raised.value.reason is Reason.SECRET_MISSING
+    assert str(world.file) in egress.secret_problems()["KEY"]
+    assert str(world.file) not in str(raised.value)
+    world.file.write_text(VALUE)
+    assert egress.missing_secrets() == ("ABSENT",)
+    assert Egress(["other.test"], ["KEY"], gateway).missing_secrets() == ("KEY",)
+
+
+async def test_world_readable_secret_file_is_reported(world: World) -> None:
+    world.file.chmod(0o644)
+    assert [*exposed_secrets(world.gateway().config)] == [world.file]
+
+
+# ── Through a worker process ──────────────────────────────────────────────────────────────────────────
+
+WORKFLOW = """
+import asyncio
+from hourglass import Context, TaskContext, Workflow, majority
+
+wf = Workflow("fetching", hosts=["api.test", "other.test"], secrets=["KEY"])
+common = dict(operator_set=1, threshold="67%", timeout=60, reduce=majority)
+background = []
+
+@wf.coordination(**common)
+async def fetch(ctx: Context) -> bytes:
+    return (await ctx.http.get(ctx.payload.decode(), headers={"X-API-Key": ctx.secret("KEY")})).content
+
+@wf.coordination(**common)
+async def abandon(ctx: Context) -> bytes:
+    url = ctx.payload.decode()
+    background.append(asyncio.create_task(ctx.http.get(url)))
+    while (await ctx.http.get(url)).text in ("", "1"):
+        pass
+    return b"done"
+
+@wf.task
+async def on_task(task: TaskContext) -> bytes:
+    return (await task.http.get(task.payload.decode())).content
+"""
+
+
+def write_workflow(folder: Path) -> Path:
+    folder.mkdir()
+    (folder / "fetching.py").write_text(WORKFLOW)
+    return folder / "fetching.py"
+
+
+async def observe(performer: PythonPerformer, url: str, index: int = 0) -> bytes:
+    (definition,) = performer.definition_hashes
+    call = phase(PhaseType.COORDINATION, definition_hash=definition, phase_index=index, payload=url.encode())
+    return await performer.perform(call, 60)
+
+
+async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: Path) -> None:
+    file = write_workflow(tmp_path / "code")
+    async with PythonPerformer.start([f"{file}:wf"], {}, egress=LocalEgress(world.gateway())) as performer:
+        world.replies = [web.Response(text=VALUE)]
+        assert await observe(performer, world.url()) == KEY.encode()
+        assert world.seen[0].headers["X-API-Key"] == VALUE
+        assert await performer.perform(task(world.url().encode()), 60) == b"2"
+        with pytest.raises(HandlerError) as raised:
+            await observe(performer, world.url("undeclared.test"))
+        assert raised.value.reason is Reason.HOST_NOT_DECLARED
+
+        world.seen.clear()
+        world.replies = [stall]
+        assert await observe(performer, world.url(), index=1) == b"done"
+        async with asyncio.timeout(20):
+            while world.seen[0].transport is not None:  # the abandoned request ends with its handler
+                await asyncio.sleep(0.01)
+
+
+async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> None:
+    file = write_workflow(tmp_path / "code")
+    egress = Egress(["api.test"], ["KEY"], world.gateway())
+    confinement = CONFINEMENT
+    async with PythonPerformer.start(
+        [f"{file}:wf"], {}, confinement=confinement, release=bytes(range(32)), egress=egress
+    ) as performer:
+        assert await observe(performer, world.url()) == b"1"
+        with pytest.raises(HandlerError) as raised:
+            await observe(performer, world.url("other.test"))
+        assert raised.value.reason is Reason.HOST_NOT_DECLARED
