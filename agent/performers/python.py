@@ -473,7 +473,8 @@ class PythonPerformer:
         workflows: dict[bytes | None, LoadedWorkflow] = {
             workflow.definition: workflow for workflow in loaded if workflow.definition
         }
-        workflows |= {None: workflow for workflow in loaded if workflow.takes_tasks}
+        if task_workflow := next((workflow for workflow in loaded if workflow.takes_tasks), None):
+            workflows[None] = task_workflow
         try:
             return {
                 key: self.egress.for_loaded_code(workflow.hosts, workflow.secrets)

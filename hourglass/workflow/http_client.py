@@ -27,7 +27,8 @@ class RefusedRequestError(HttpRefusedError, httpx.TransportError):
     def __init__(self, reason: Reason, detail: str = "") -> None:
         # The constructors of the two base classes have incompatible signatures.
         Exception.__init__(self, reason, detail)
-        self.reason, self.detail, self._request = reason, detail, None
+        self.reason, self.detail, self.advice = reason, detail, reason.advice
+        self._request = None
 
 
 class AgentTransport(httpx.AsyncBaseTransport):

@@ -50,7 +50,8 @@ def effective_settings(settings: BaseModel, given: RawSettings) -> Iterator[Effe
     """Yield all effective settings, in the order in which they are documented."""
     for path, value in iter_setting_values(settings):
         if isinstance(value, dict) and value:
-            for name in value:
+            # A map of sections, such as `egress.secrets`, is listed setting by setting.
+            for name in (name for name, entry in value.items() if not isinstance(entry, BaseModel)):
                 yield EffectiveSetting(
                     format_setting_path((*path, name)), HIDDEN, _format_origin(given, (*path, name))
                 )

@@ -18,8 +18,10 @@ from urllib.parse import quote
 
 import httpx
 import pytest
+import yaml
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
+from guides import blocks
 from performer_work import phase, task
 from structlog.testing import capture_logs
 
@@ -27,6 +29,7 @@ from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress, LocalEgress
 from agent.egress.gateway import Gateway
 from agent.performers.python import PythonPerformer
+from agent.sandbox.confinement import Confinement
 from hourglass import HttpRefusedError
 from hourglass.cli.nodes.node_start import exposed_secrets
 from hourglass.errors import HandlerError
@@ -550,7 +553,7 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
 async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> None:
     file = write_workflow(tmp_path / "code")
     egress = Egress(["api.test"], ["KEY"], world.gateway())
-    confinement = CONFINEMENT
+    confinement = Confinement(readable=(file.parent,), protected=(world.file,))
     async with PythonPerformer.start(
         [f"{file}:wf"], {}, confinement=confinement, release=bytes(range(32)), egress=egress
     ) as performer:
@@ -558,3 +561,15 @@ async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> 
         with pytest.raises(HandlerError) as raised:
             await observe(performer, world.url("other.test"))
         assert raised.value.reason is Reason.HOST_NOT_DECLARED
+
+
+async def test_policy_in_the_operators_guide_works(world: World) -> None:
+    (block,) = blocks("docs/operators/secrets-and-egress.md", "yaml")
+    policy = yaml.safe_load(block.replace("indexer.internal:8080", "prices.example.com"))
+    policy["secrets"]["PRICE_KEY"]["file"] = world.file
+    policy["secrets"]["LLM_KEY"]["file"] = world.file.with_name("absent")
+    egress = Egress(["prices.example.com"], ["PRICE_KEY"], world.gateway(**policy))
+    client, url, key = client_of(egress), world.url("prices.example.com"), placeholder_for("PRICE_KEY")
+    await client.get(url, params={"apikey": key})
+    assert world.seen[0].query["apikey"] == VALUE
+    assert await refusal(client.get(url, headers={"X-API-Key": key})) is Reason.SECRET_NOT_ALLOWED
