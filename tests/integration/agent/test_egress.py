@@ -508,9 +508,8 @@ async def fetch(ctx: Context) -> bytes:
 @wf.coordination(**common)
 async def abandon(ctx: Context) -> bytes:
     url = ctx.payload.decode()
-    background.append(asyncio.create_task(ctx.http.get(url)))
-    while (await ctx.http.get(url)).text in ("", "1"):
-        pass
+    background.append(asyncio.create_task(ctx.http.get(url + "stall")))
+    await ctx.http.get(url)
     return b"done"
 
 @wf.task
@@ -542,11 +541,19 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
             await observe(performer, world.url("undeclared.test"))
         assert raised.value.reason is Reason.HOST_NOT_DECLARED
 
-        world.seen.clear()
-        world.replies = [stall]
+        stalled: asyncio.Future[web.BaseRequest] = asyncio.get_running_loop().create_future()
+
+        async def respond_once_stalled(request: web.BaseRequest) -> web.Response:
+            if request.path == "/stall":
+                stalled.set_result(request)
+                return await stall(request)
+            await stalled
+            return web.Response()
+
+        world.replies = [respond_once_stalled] * 2
         assert await observe(performer, world.url(), index=1) == b"done"
         async with asyncio.timeout(20):
-            while world.seen[0].transport is not None:  # the abandoned request ends with its handler
+            while stalled.result().transport is not None:  # the abandoned request ends with its handler
                 await asyncio.sleep(0.01)
 
 

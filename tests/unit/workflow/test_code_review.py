@@ -28,7 +28,7 @@ def stamp() -> int:
     return int(time.time())
 
 def fetch() -> int:
-    return len(urllib.request.urlopen("http://127.0.0.1:9").read())
+    return len(urllib.request.urlopen("http://127.0.0.1:9").read())  # hourglass: ignore[sockets]
 
 async def price() -> int:
     return await asyncio.to_thread(fetch)
@@ -69,7 +69,7 @@ def rules(phase: str, *lines: str) -> list[str]:
         ("Random().random()", "chance"),
         ("uuid.uuid4()", "chance"),
         ("secrets.token_hex(4)", "chance"),
-        ("await ctx.http.get(ctx.payload.decode())", "network"),
+        ("await price()", "network"),
         ("open('prices.json')", "files"),
         ("HERE.with_name('prices.json').read_text()", "files"),
         ("os.environ['PRICE']", "environment"),
@@ -195,7 +195,7 @@ def test_what_blocks_is_found_unless_a_thread_does_it(line: str) -> None:
 )
 def test_what_a_thread_reads_differs_as_well(line: str) -> None:
     assert rules(COMPUTES, line) == ["network"]
-    assert rules(OBSERVES, line) == []
+    assert rules(OBSERVES, line) == (["sockets"] if "urlopen" in line else [])
 
 
 def test_results_can_be_read_of_phases_in_after_alone() -> None:
@@ -304,7 +304,6 @@ def test_ctx_http_is_reported_only_in_deterministic_handlers(line: str) -> None:
 @pytest.mark.parametrize(
     "line",
     [
-        "await price()",
         "await asyncio.to_thread(urllib.request.urlopen, 'https://api.test')",
         "import aiohttp; aiohttp.ClientSession()",
         "import httpx; httpx.AsyncClient()",
