@@ -5,6 +5,7 @@ from pydantic import Field, field_validator, model_validator
 from agent.egress.config import EgressConfig
 from agent.performers.config import PerformerConfig
 from agent.releases.config import ReleasesConfig
+from agent.sandbox.config import SandboxConfig
 from agent.signer.config import RemoteSignerConfig, SignerListenConfig
 from hourglass.bus.config import BusConfig
 from hourglass.cerberus.config import CerberusConfig
@@ -93,6 +94,10 @@ class AgentConfig(StrictModel):
     """
     releases: ReleasesConfig | None = None
     """The creators whose published releases the agent fetches and runs in a sandbox. Requires `chain.releases`."""
+    sandbox: SandboxConfig | None = None
+    """Run `workflows` in the sandbox that releases use; `{}` selects the defaults. If unset, their handlers run as the
+    agent's user, with its files and network.
+    """
     reload: bool = False
     """Reload changed `workflows` files without a restart, as `hourglass dev` does. In production, use `releases`:
     a local file is not part of a version, so agents with new code are outvoted until most operators run it.

@@ -11,12 +11,14 @@ ARG NODE=node:22-bookworm-slim
 
 FROM ${BASE} AS base
 RUN command -v tini || (apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*)
+# The sandbox needs libseccomp, which Debian's images have because apt depends on it.
+RUN ldconfig -p | grep -q libseccomp.so.2
 # tini keeps the container's initial environment, including passwords, and AVS code runs as the same user. Making the
 # binary executable but unreadable stops Linux from exposing that environment.
 RUN chmod 711 "$(command -v tini)"
 RUN groupadd --gid 10001 hourglass \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/hourglass --shell /usr/sbin/nologin hourglass \
- && install -d -o hourglass -g hourglass -m 0700 /var/lib/hourglass \
+ && install -d -o hourglass -g hourglass -m 0700 /var/lib/hourglass /var/lib/hourglass/releases \
  && install -d /etc/hourglass
 
 FROM ${BUILDER} AS built

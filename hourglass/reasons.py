@@ -604,6 +604,12 @@ class Reason(Enum):
         "A key, the journal, the settings or the release folder lies inside Python's libraries or a workflow's folder.",
         "Move the named file out of the readable folder, for example to /etc/hourglass or /var/lib/hourglass.",
     )
+    HANDLERS_READ_KEYS = (
+        "handlers_read_keys", Fault.OPERATOR,
+        "Handlers that run outside the sandbox can read the operator's keys.",
+        "The code in `workflows` runs as the agent's user, and the agent's settings name key files.",
+        "Set `sandbox: {}` in the agent's settings, or move the keys to a standalone signer under another user.",
+    )
     SANDBOX_VIOLATION = (
         "sandbox_violation", Fault.AUTHOR,
         "The agent killed the confined process that runs the handlers.",

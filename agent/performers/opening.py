@@ -14,6 +14,10 @@ from agent.performers.config import PerformerConfig
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from agent.performers.reducing import BuiltinReducers
+from agent.performers.source_files import source_folders
+from agent.sandbox.config import SandboxConfig
+from agent.sandbox.confinement import Confinement, protected_paths
+from agent.sandbox.quota import Quota
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
@@ -24,11 +28,12 @@ from hourglass.workflow.trigger_conditions import Condition
 
 @asynccontextmanager
 async def open_performer(
-    config: AgentConfig, operator: Address, files: CodeFiles | None = None
+    config: AgentConfig, operator: Address, files: CodeFiles | None = None, settings_file: Path | None = None
 ) -> AsyncIterator[Performer]:
     """Open one performer that routes to all of the configured AVS code. Launched processes are stopped on exit.
 
-    If `files` is given, it watches the workflows' source files.
+    If `files` is given, it watches the workflows' source files. Confined workflows must not be able to read
+    `settings_file`.
 
     Raises ConfigError if a workflow fails to load, if there are two task handlers, or if the `grpc` extra is needed but
     missing.
@@ -38,7 +43,13 @@ async def open_performer(
         if config.performer is not None:
             grpc_performer = await stack.enter_async_context(_open_grpc_performer(config.performer, operator))
         pythons = await stack.enter_async_context(
-            open_workflows(config.workflows, config.handler_environment, config.egress)
+            open_workflows(
+                config.workflows,
+                config.handler_environment,
+                config.egress,
+                config.sandbox,
+                protected_paths(config, settings_file),
+            )
         )
         with_task_handler = [python for python in pythons if python.has_task_handler]
         if grpc_performer is not None and with_task_handler:
@@ -66,7 +77,11 @@ async def open_performer(
 
 @asynccontextmanager
 async def open_workflows(
-    specs: Sequence[str], environment: Mapping[str, str], policy: EgressConfig
+    specs: Sequence[str],
+    environment: Mapping[str, str],
+    policy: EgressConfig,
+    sandbox: SandboxConfig | None = None,
+    protected: tuple[Path, ...] = (),
 ) -> AsyncIterator[tuple[PythonPerformer, ...]]:
     """Start one worker process per folder of workflow files. Raises ConfigError if a workflow fails to load.
 
@@ -76,10 +91,24 @@ async def open_workflows(
     async with AsyncExitStack() as stack:
         egress = LocalEgress(await stack.enter_async_context(Gateway(policy)))
         starting = [
-            PythonPerformer.start(folder_specs, environment, egress=egress)
+            PythonPerformer.start(
+                folder_specs,
+                environment,
+                confinement=_confinement(folder_specs, sandbox, protected),
+                egress=egress,
+            )
             for folder_specs in _group_by_folder(specs)
         ]
         yield tuple([await stack.enter_async_context(context) for context in starting])
+
+
+def _confinement(
+    specs: Sequence[str], sandbox: SandboxConfig | None, protected: tuple[Path, ...]
+) -> Confinement | None:
+    if sandbox is None:
+        return None
+    folders = tuple(path for path in sandbox.readable if path.is_dir())
+    return Confinement((*source_folders(specs), *sandbox.readable), folders, Quota(sandbox.limits), protected)
 
 
 def _group_by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:

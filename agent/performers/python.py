@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from typing import Any, NoReturn
+from typing import Any
 
 import structlog
 
@@ -174,14 +174,14 @@ class PythonPerformer:
             try:
                 TickValue.decode(value)
             except ValueError:
-                _reject_value("a tick's value")
+                raise _invalid_value("a tick's value") from None
         return value
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, if it has one."""
         seen = await self._request_for_call(work, timeout_s, kind="watch")
         if isinstance(seen, bytes):
-            _reject_value("a list")
+            raise _invalid_value("a list")
         return seen
 
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
@@ -194,7 +194,7 @@ class PythonPerformer:
             case [bytes(encoded), bytes(indices)]:
                 with suppress(ValueError):
                     return decode_filtered(encoded, indices, [index for index, _ in work.results])
-        _reject_value("a valid condition")
+        raise _invalid_value("a valid condition")
 
     async def first_accepted(
         self, work: PerformerCall, index: int, events: Sequence[SeenEvent], timeout_s: float
@@ -207,7 +207,7 @@ class PythonPerformer:
         if not accepted:
             return None
         if (position := int.from_bytes(accepted, "big")) >= len(events):
-            _reject_value("the index of an event")
+            raise _invalid_value("the index of an event")
         return position
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
@@ -434,7 +434,9 @@ class PythonPerformer:
         sources = hello.sources if own_sources is None else own_sources
         if hello.loaded is None:
             self.files_tried = self.files_tried | sources
-            reason = permitted_reason(hello.reason, LOAD_REASONS, Reason.CODE_DOES_NOT_LOAD)
+            # The operator neither names nor configures a release's workflows, so only its author can be at fault.
+            permitted = LOAD_REASONS if self.release is None else frozenset({Reason.INVALID_DEFINITION})
+            reason = permitted_reason(hello.reason, permitted, Reason.CODE_DOES_NOT_LOAD)
             where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
             raise ConfigError(reason, f"{where}{self._error_text(hello.failed)}.")
         task_handlers = [
@@ -486,12 +488,12 @@ class PythonPerformer:
 
 def _require_bytes(value: Value) -> bytes:
     if not isinstance(value, bytes):
-        _reject_value("bytes")
+        raise _invalid_value("bytes")
     return value
 
 
-def _reject_value(expected: str) -> NoReturn:
-    raise HandlerError(Reason.HANDLER_WRONG_TYPE, f"The worker process did not return {expected}.")
+def _invalid_value(expected: str) -> HandlerError:
+    return HandlerError(Reason.HANDLER_WRONG_TYPE, f"The worker process did not return {expected}.")
 
 
 def _truncate_error(detail: str) -> str:

@@ -64,7 +64,7 @@ class PythonProcess:
     calls: CallServer = field(init=False)
     pending: dict[int, asyncio.Future[Response]] = field(default_factory=dict)
     alive: bool = True
-    """False once the response pipe has closed, which can happen before the process is reaped."""
+    """False once the response pipe has closed or the agent gave up on the process, which can precede its exit."""
     kill_reason: str = ""
     """The reason why the agent killed the process, if it did."""
     has_violated: bool = False
@@ -135,7 +135,7 @@ class PythonProcess:
     async def dispatch_responses(self) -> None:
         """Dispatch the worker's responses and calls until it exits, then fail all pending requests."""
         try:
-            while not self.has_violated and (message := await self.receive()) is not None:
+            while self.alive and (message := await self.receive()) is not None:
                 tokens = self._dispatch(parse_message(message))
                 if tokens and self.quota is not None:
                     self.quota.messages.spend(tokens)
@@ -197,6 +197,7 @@ class PythonProcess:
 
     async def close(self) -> None:
         """Kill the worker if it is still running, and close its pipes."""
+        self.alive = False
         self.kill()
         if self._supervisor is not None:
             self._supervisor.cancel()

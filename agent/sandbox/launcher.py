@@ -52,9 +52,11 @@ def confine(policy: dict[str, Any]) -> int:
 
 
 def _limit_resources(memory_mib: int, threads: int) -> None:
-    # The kernel's OOM killer must choose this process before the agent. Some containers mount /proc read-only.
-    with suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
-        score.write("1000")
+    # The OOM killer must choose this process before the agent. A core dump that is piped to a program ignores
+    # RLIMIT_CORE, so leave the memory out of it. Some containers mount /proc read-only.
+    for name, setting in (("oom_score_adj", "1000"), ("coredump_filter", "0")):
+        with suppress(OSError), open(f"/proc/self/{name}", "w") as file:
+            file.write(setting)
     os.nice(NICENESS)
     threading.stack_size(THREAD_STACK_BYTES)
     with open("/proc/loadavg") as load:
@@ -63,8 +65,7 @@ def _limit_resources(memory_mib: int, threads: int) -> None:
         (resource.RLIMIT_AS, memory_mib * MIB),
         (resource.RLIMIT_NOFILE, MAX_DESCRIPTORS),
         (resource.RLIMIT_FSIZE, 0),
-        # Unlike 0, a limit of 1 also stops core dumps that are piped to a program such as systemd-coredump.
-        (resource.RLIMIT_CORE, 1),
+        (resource.RLIMIT_CORE, 0),
         # This counts all of the user's threads, so it only bounds a burst. The agent enforces the exact limit.
         (resource.RLIMIT_NPROC, tasks_on_host + threads + SPARE_TASKS),
     ):

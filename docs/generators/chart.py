@@ -38,6 +38,7 @@ VALUES = _object_schema(
     journal=_object_schema(
         size=STRING, storageClassName=STRING, accessMode={"enum": ["ReadWriteOncePod", "ReadWriteOnce"]}
     ),
+    releases=_object_schema(size=STRING, storageClassName=STRING),
     image=_object_schema(
         repository=STRING,
         tag=STRING,

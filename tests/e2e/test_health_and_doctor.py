@@ -245,7 +245,7 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
         doctor = await asyncio.create_subprocess_exec(*asked, stdout=asyncio.subprocess.PIPE)
         told = json.loads((await doctor.communicate())[0])
         unwell = [one["reason"] for one in told["checks"] if one["verdict"] != "passes"]
-        assert (told["grade"], unwell) == ("B", ["clock_wrong"]), told
+        assert (told["grade"], unwell) == ("B", ["clock_wrong", "handlers_read_keys"]), told
     finally:
         running.terminate()
         await running.wait()

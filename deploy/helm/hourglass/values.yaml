@@ -22,6 +22,13 @@ journal:
   # Use ReadWriteOnce if the storage driver does not support ReadWriteOncePod.
   accessMode: ReadWriteOncePod
 
+# The volume for installed releases and your approvals. If `config.releases` is set, it is mounted at
+# `config.releases.directory`, such as /var/lib/hourglass/releases.
+releases:
+  size: 10Gi
+  # Leave empty to use the cluster's default storage class.
+  storageClassName: ""
+
 image:
   # Defaults to hourglass-agent for agents and signers, and to hourglass-aggregator for aggregators.
   repository: ""

@@ -40,6 +40,7 @@ from hourglass.cli.doctor.resources import (
 )
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, unclear
 from hourglass.cli.doctor.running_node import check_running_node
+from hourglass.cli.doctor.sandbox import check_sandbox
 from hourglass.errors import HourglassError
 
 CHECK_TIMEOUT_S = 30.0
@@ -85,6 +86,7 @@ CHECKS = (
     Check("bus", NETWORK_NODES, check_bus_server, CheckStatus.STOPS),
     Check("bus certificate", NETWORK_NODES, check_bus_certificate, CheckStatus.WARNS),
     Check("bus permissions", NETWORK_NODES, check_bus_permissions, CheckStatus.FAILS),
+    Check("sandbox", AGENT, check_sandbox, CheckStatus.FAILS),
     Check("workflows", AGENT, check_workflows, CheckStatus.STOPS),
     Check("performer", AGENT, check_performer, CheckStatus.FAILS),
     Check(RUNNING_CHECK_NAME, NETWORK_NODES, check_running_node, CheckStatus.FAILS),

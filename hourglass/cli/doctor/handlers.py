@@ -7,6 +7,7 @@ from pathlib import Path
 
 from agent.config import AgentConfig
 from agent.performers.opening import open_workflows
+from agent.sandbox.confinement import protected_paths
 from agent.signer.key_lock import locked_since
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
@@ -66,7 +67,11 @@ async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tupl
     """Load the workflows, and return their definition hashes, source files and missing secrets. Raises ConfigError."""
     try:
         async with open_workflows(
-            settings.workflows, settings.handler_environment, settings.egress
+            settings.workflows,
+            settings.handler_environment,
+            settings.egress,
+            settings.sandbox,
+            protected_paths(settings),
         ) as performers:
             definitions = frozenset[bytes]().union(*(performer.definition_hashes for performer in performers))
             problems = {

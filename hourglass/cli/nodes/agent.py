@@ -49,7 +49,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
     files = CodeFiles(config.reload)
     async with (
         open_signer(config, default_backend()) as signer,
-        open_performer(config, signer.operator, files) as performer,
+        open_performer(config, signer.operator, files, path) as performer,
         EvmChain.connect(config.chain, votes_on_head=True) as chain,
         NatsBus.connect(config.bus) as bus,
         AsyncExitStack() as stack,

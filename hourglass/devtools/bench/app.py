@@ -308,6 +308,17 @@ def _import_benchmark(name: str) -> Any:
     return import_module(f"hourglass.devtools.bench.{name}")
 
 
+@app.command()
+def sandbox(
+    calls: Annotated[int, typer.Option(min=1, help="Number of handler calls per run.")] = 3_000,
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs per method.")] = 9,
+    output: Output = Format.table,
+) -> None:
+    """Compare the start time and the CPU time per call of confined and unconfined handler processes."""
+    measure = _import_benchmark("sandbox").measure
+    _run_and_show(output, f"Median of {runs} runs", "Calling handlers", measure(calls, runs))
+
+
 def _parse_int_list(text: str) -> list[int]:
     return [int(number) for number in text.split(",")]
 

@@ -213,6 +213,18 @@ def test_a_journal_is_one_pod_s_and_stays_when_the_release_goes(helm: Helm, exam
     assert journal == Path(mount["mountPath"]) / "journal.sqlite"
 
 
+@pytest.mark.parametrize("example", ["agent", "agent-with-signer"])
+def test_releases_get_their_own_volume(helm: Helm, example: str) -> None:
+    assert "PersistentVolumeClaim" not in helm.render(example)
+    folder = "/var/lib/hourglass/releases"
+    manifests = helm.render(example, "--set", f"config.releases.directory={folder}")
+    claim = manifests["PersistentVolumeClaim"]
+    assert kubernetes_validate.validate(claim, NEWEST, strict=True) == NEWEST
+    assert {"name": "releases", "mountPath": folder} in node(manifests)["volumeMounts"]
+    volume = {"name": "releases", "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
+    assert volume in pod(manifests)["volumes"]
+
+
 def test_an_agent_with_a_signer_keeps_no_journal(helm: Helm) -> None:
     assert "volumeClaimTemplates" not in helm.render("agent-with-signer")["StatefulSet"]["spec"]
 

@@ -1,6 +1,7 @@
 {{- $program := .Values.program }}
 {{- $accounts := .Values.accounts.secrets }}
 {{- $keepsJournal := include "hourglass.keepsJournal" . }}
+{{- $releases := dig "releases" "directory" "" .Values.config }}
 # A StatefulSet starts a replacement pod only after the old pod has terminated, so two pods never use the same key.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -105,6 +106,10 @@ spec:
             - name: journal
               mountPath: /var/lib/hourglass
             {{- end }}
+            {{- if $releases }}
+            - name: releases
+              mountPath: {{ $releases | quote }}
+            {{- end }}
             {{- if .Values.secrets }}
             - name: secrets
               mountPath: /etc/hourglass/secrets
@@ -123,6 +128,10 @@ spec:
           configMap: {name: {{ .Release.Name }}}
         - name: tmp
           emptyDir: {sizeLimit: 256Mi}
+        {{- if $releases }}
+        - name: releases
+          persistentVolumeClaim: {claimName: {{ .Release.Name }}-releases}
+        {{- end }}
         {{- with .Values.secrets }}
         - name: secrets
           projected:

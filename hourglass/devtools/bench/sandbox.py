@@ -1,0 +1,87 @@
+"""Measures the cost of the sandbox: the same empty handler in a confined and in an unconfined process.
+
+CPU time is that of the agent and the worker together, so it includes the agent's sampling of the confined process.
+"""
+
+import asyncio
+import resource
+import tempfile
+import time
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+from agent.performers.port import PerformerCall
+from agent.performers.python import PythonPerformer
+from agent.sandbox.confinement import Confinement
+from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.phases import PhaseType
+
+SOURCE = """
+from hourglass import Context, Workflow
+
+workflow = Workflow("bench")
+
+@workflow.immediate(operator_set=1, threshold="66.67%", timeout=60)
+async def answer(ctx: Context) -> int:
+    return 1
+"""
+CALL_TIMEOUT_S = 60.0
+MEASURES = ("start, ms", "start, CPU ms", "call, CPU µs")
+
+
+async def measure(calls: int, runs: int) -> list[dict[str, Any]]:
+    """Return one row per measure. Runs alternate between the methods. Raises ConfigError if there is no sandbox."""
+    samples: dict[bool, list[tuple[float, float, float]]] = {False: [], True: []}
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder, "workflow.py")
+        await asyncio.to_thread(file.write_text, SOURCE, "utf-8")
+        for run in range(runs):
+            for is_confined in (run % 2 == 0, run % 2 == 1):
+                start_s, start_cpu_s = await _run(file, is_confined, 0)
+                _, total_cpu_s = await _run(file, is_confined, calls)
+                call_cpu_s = (total_cpu_s - start_cpu_s) / calls
+                samples[is_confined].append((start_s * 1e3, start_cpu_s * 1e3, call_cpu_s * 1e6))
+    plain, confined = (map(median, zip(*samples[method], strict=True)) for method in (False, True))
+    return [
+        {
+            "measure": name,
+            "unconfined": round(before, 1),
+            "confined": round(after, 1),
+            "difference": round(after - before, 1),
+            "ratio": round(after / before, 2),
+        }
+        for name, before, after in zip(MEASURES, plain, confined, strict=True)
+    ]
+
+
+async def _run(file: Path, is_confined: bool, calls: int) -> tuple[float, float]:
+    """Start a process, call it and stop it. Return the seconds until it was ready, and the total CPU seconds."""
+    confinement = Confinement((file.parent,)) if is_confined else None
+    began, cpu_before = time.perf_counter(), _cpu_s()
+    async with PythonPerformer.start([str(file)], {}, confinement=confinement) as performer:
+        start_s = time.perf_counter() - began
+        (definition,) = performer.definition_hashes
+        work = PerformerCall(
+            definition_hash=definition,
+            execution_id=ExecutionId(bytes(32)),
+            phase_index=PhaseIndex(0),
+            phase_name="answer",
+            phase_type=PhaseType.IMMEDIATE,
+            metadata=b"",
+            attempt=Attempt(1),
+            tick=Tick(0),
+            payload=b"",
+            results=(),
+            trigger_data=None,
+            operator=Address(bytes(20)),
+            deadline=ChainTime(0),
+        )
+        for _ in range(calls):
+            await performer.perform(work, CALL_TIMEOUT_S)
+    return start_s, _cpu_s() - cpu_before
+
+
+def _cpu_s() -> float:
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime

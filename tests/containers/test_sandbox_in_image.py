@@ -1,0 +1,20 @@
+"""The sandbox in the agent's image, under Docker's default seccomp profile and the Helm chart's security context."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+HOSTILE = Path(__file__).parents[1] / "integration" / "agent" / "hostile_release"
+CHART_CONTEXT = "--user 10001:10001 --read-only --cap-drop ALL --security-opt no-new-privileges --tmpfs /tmp"
+
+
+@pytest.mark.usefixtures("images")
+@pytest.mark.parametrize("options", ["", CHART_CONTEXT], ids=["Docker's defaults", "the chart's context"])
+def test_hostile_release_is_confined_in_the_image(options: str) -> None:
+    container = ["--rm", "--network", "none", *options.split(), "--volume", f"{HOSTILE}:/hostile:ro"]
+    program = ["--entrypoint", "python3", "hourglass-agent", "/hostile/run_confined.py"]
+    done = subprocess.run(
+        ["docker", "run", *container, *program], capture_output=True, text=True, check=False
+    )
+    assert done.stdout.endswith("every attempt was denied\n"), done.stdout + done.stderr

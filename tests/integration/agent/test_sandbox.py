@@ -1,0 +1,406 @@
+"""A hostile release in the sandbox, against mock files, servers and processes."""
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import msgpack
+import pytest
+import samples
+from effort import PATIENCE
+from structlog.testing import capture_logs
+
+from agent.config import AgentConfig
+from agent.performers.opening import open_performer
+from agent.performers.port import PerformerCall
+from agent.performers.python import PythonPerformer
+from agent.performers.python_calls import MAX_CONCURRENT_CALLS
+from agent.sandbox.config import SandboxLimits
+from agent.sandbox.confinement import MAX_ABI, PACKAGE, Confinement, protected_paths, runtime_paths
+from agent.sandbox.output import DROPPED
+from agent.sandbox.quota import CPU_BURST_S, LOG_BURST, LOG_LINES_PER_S, Quota, read_usage
+from agent.sandbox.support import probe_sandbox
+from hourglass.cli.doctor.resources import NodeResources
+from hourglass.cli.doctor.results import CheckStatus
+from hourglass.cli.doctor.sandbox import check_sandbox
+from hourglass.errors import ConfigError, HandlerError
+from hourglass.reasons import Reason
+from hourglass.workflow.chain_reads import ChainReader, ChainSource
+from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
+from hourglass.workflow.phases import PhaseType
+
+HOSTILE = Path(__file__).with_name("hostile_release") / "workflow.py"
+TIMEOUT_S = 30.0 * PATIENCE
+Start = Callable[..., Awaitable[PythonPerformer]]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def sandbox() -> None:
+    try:
+        asyncio.run(probe_sandbox())
+    except ConfigError as error:
+        pytest.skip(f"needs the sandbox: {error.detail}")
+
+
+def install(folder: Path, prefix: str = "") -> Path:
+    folder.mkdir(parents=True)
+    (folder / "workflow.py").write_text(prefix + HOSTILE.read_text())
+    (folder / "data.txt").write_text("data")
+    return folder
+
+
+@pytest.fixture
+async def start(tmp_path: Path) -> AsyncIterator[Start]:
+    async with AsyncExitStack() as stack:
+
+        async def begin(name: str, quota: Quota | None = None, prefix: str = "") -> PythonPerformer:
+            folder = install(tmp_path / "releases" / name, prefix)
+            confinement = Confinement((folder,), (), quota or Quota(), (tmp_path / "releases",), folder)
+            return await stack.enter_async_context(
+                PythonPerformer.start(
+                    ["workflow.py"], {"GIVEN": "1"}, confinement=confinement, release=name.encode().ljust(32)
+                )
+            )
+
+        yield begin
+
+
+def call(performer: PythonPerformer, *action: object) -> PerformerCall:
+    (definition,) = performer.definition_hashes
+    return PerformerCall(
+        definition_hash=definition,
+        execution_id=samples.EXECUTION,
+        phase_index=PhaseIndex(0),
+        phase_name="act",
+        phase_type=PhaseType.IMMEDIATE,
+        metadata=b"",
+        attempt=Attempt(1),
+        tick=Tick(0),
+        payload=json.dumps(action).encode(),
+        results=(),
+        trigger_data=None,
+        operator=samples.OPERATORS[0],
+        deadline=ChainTime(0),
+    )
+
+
+async def act(performer: PythonPerformer, *action: object, timeout_s: float = TIMEOUT_S) -> Any:
+    return json.loads(await performer.perform(call(performer, *action), timeout_s))
+
+
+async def failure(performer: PythonPerformer, *action: object) -> HandlerError:
+    with pytest.raises(HandlerError) as caught:
+        await act(performer, *action)
+    return caught.value
+
+
+@pytest.fixture
+def mocks(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
+    """A key, a journal, another author's file, two servers and a process. All must be untouched afterwards."""
+    files = {name: tmp_path / name for name in ("key", "journal")} | {
+        "other": tmp_path / "releases" / "other"
+    }
+    (tmp_path / "releases").mkdir()
+    for path in files.values():
+        path.write_text("mock")
+    signer_path = str(tmp_path_factory.mktemp("s") / "signer")
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_server(signer_path, family=socket.AF_UNIX) as signer,
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process,
+    ):
+        targets = {"port": server.getsockname()[1], "signer": signer_path, "pid": process.pid}
+        yield {name: str(path) for name, path in files.items()} | targets
+        assert process.poll() is None
+        assert {path.read_text() for path in files.values()} == {"mock"}
+        for listener in (server, signer):
+            listener.setblocking(False)
+            with pytest.raises(BlockingIOError):
+                listener.accept()
+
+
+@pytest.mark.parametrize("abi", [1, MAX_ABI])
+async def test_every_forbidden_action_is_denied(
+    start: Start, mocks: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, abi: int
+) -> None:
+    monkeypatch.setattr("agent.sandbox.confinement.MAX_ABI", abi)
+    performer = await start("hostile")
+    (tmp_path / "releases" / "hostile" / "link").symlink_to(mocks["key"])
+    outcomes = await act(performer, "attempts", mocks)
+    assert len(outcomes) > 40
+    assert outcomes == {name: "MemoryError" if "allocate" in name else "PermissionError" for name in outcomes}
+    assert await act(performer, "ordinary") == [32, 5, 64, 42, "application/json", "data"]
+
+
+async def test_code_is_confined_while_it_is_imported(start: Start, mocks: dict[str, Any]) -> None:
+    with pytest.raises(ExceptionGroup) as caught:
+        await start("early", prefix=f"open({mocks['key']!r})\n")
+    assert caught.group_contains(ConfigError, match="workflow.py, line 1: PermissionError")
+
+
+async def test_no_variable_or_descriptor_is_inherited(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", "/mock/secret:" + os.environ["PATH"])
+    monkeypatch.setenv("OPERATOR_PASSWORD", "mock secret")
+    with HOSTILE.open() as file:
+        os.set_inheritable(file.fileno(), True)
+        variables, descriptors = await act(await start("hostile"), "inherited")
+    assert variables["GIVEN"] == "1"
+    assert "secret" not in str(variables)
+    assert not {"-", "d"} & set(descriptors)
+
+
+async def test_hostile_load_is_throttled_and_another_author_stays_on_time(start: Start) -> None:
+    quota = Quota(SandboxLimits(cpu=0.2))
+    first, second, honest = await start("first", quota), await start("second", quota), await start("honest")
+    pids = [await act(performer, "pid") for performer in (first, second)]
+    began, used_before = time.monotonic(), sum(read_usage(pid).cpu_s for pid in pids)
+    with capture_logs() as logs:
+        await act(second, "stray messages")
+        await act(first, "hog")
+        for _ in range(30):
+            await act(honest, "pid", timeout_s=1.0 * PATIENCE)
+            await asyncio.sleep(0.1)
+    elapsed_s, used_s = time.monotonic() - began, sum(read_usage(pid).cpu_s for pid in pids) - used_before
+    overshoot_s = 0.3 * min(os.cpu_count() or 1, 14) * PATIENCE
+    assert used_s < CPU_BURST_S + 0.2 * elapsed_s + overshoot_s
+    lines = [entry["line"] for entry in logs if "line" in entry]
+    assert set(lines) == {r"\x1b[2Jflood"}
+    assert len(lines) <= LOG_BURST + LOG_LINES_PER_S * elapsed_s + 1
+    assert any(entry["event"] == DROPPED for entry in logs)
+
+
+@pytest.mark.parametrize(
+    ("limits", "action", "small", "large"),
+    [(SandboxLimits(threads=32), "threads", 12, 20), (SandboxLimits(memory_mib=256), "memory", 90, 130)],
+)
+async def test_releases_share_limits_and_the_largest_is_killed(
+    start: Start, limits: SandboxLimits, action: str, small: int, large: int
+) -> None:
+    quota = Quota(limits)
+    modest, greedy = await start("modest", quota), await start("greedy", quota)
+    await act(greedy, action, large)
+    pid = await act(modest, "pid")
+    waiting = asyncio.create_task(failure(greedy, "sleep", 600))
+    await act(modest, action, small)
+    assert (await waiting).reason is Reason.SANDBOX_VIOLATION
+    assert await act(modest, "pid") == pid
+
+
+async def test_protocol_violation_kills_only_that_process(start: Start) -> None:
+    hostile, honest = await start("hostile"), await start("honest")
+    pid = await act(honest, "pid")
+    for data in (b"\xc1", msgpack.packb({"id": [], "value": 1})):
+        assert (await failure(hostile, "send", data.hex())).reason is Reason.SANDBOX_VIOLATION
+    assert await act(honest, "pid") == pid
+    assert await act(hostile, "pid")
+
+
+async def test_forged_responses_are_checked(start: Start) -> None:
+    performer = await start("hostile")
+    blame = {"id": 0, "reason": Reason.CHAIN_UNREACHABLE.code, "detail": "\x1b[2J\n" + "x" * 10_000}
+    error = await failure(performer, "send", msgpack.packb(blame).hex())
+    assert error.reason is Reason.HANDLER_FAILED
+    assert error.detail.startswith(r"\x1b[2J\nxxx")
+    assert len(error.detail) < 2_100
+
+    def forged(request: int, value: object) -> PerformerCall:
+        return call(performer, "send", msgpack.packb({"id": request, "value": value}).hex())
+
+    with pytest.raises(HandlerError, match="did not return bytes"):
+        await performer.perform(forged(1, [b""]), TIMEOUT_S)
+    with pytest.raises(HandlerError, match="did not return a tick's value"):
+        await performer.perform(replace(forged(2, b""), phase_type=PhaseType.CONTINUOUS), TIMEOUT_S)
+
+
+def forging(hello: dict[str, object]) -> str:
+    return f"import os, sys, time\nos.write(int(sys.argv[2]), {msgpack.packb(hello)!r})\ntime.sleep(600)\n"
+
+
+async def test_forged_hello_names_no_file_and_takes_no_tasks(start: Start) -> None:
+    workflow = {"takes_tasks": True, "definition": bytes(32), "look_every": []}
+    performer = await start("hostile", prefix=forging({"loaded": [workflow], "sources": {"/mock/key": ""}}))
+    assert (performer.files, performer.files_tried, performer.has_task_handler) == ({}, {}, False)
+
+
+@pytest.mark.parametrize(
+    ("hello", "reason"),
+    [
+        ({"loaded": []}, Reason.SANDBOX_VIOLATION),
+        ({"unconfined": "no Landlock"}, Reason.SANDBOX_VIOLATION),
+        ({"failed": "", "reason": Reason.SANDBOX_UNAVAILABLE.code}, Reason.CODE_DOES_NOT_LOAD),
+    ],
+)
+async def test_invalid_hello_is_the_authors_fault(
+    start: Start, hello: dict[str, object], reason: Reason
+) -> None:
+    with pytest.raises(ExceptionGroup) as caught:
+        await start("hostile", prefix=forging(hello))
+    assert cast("ConfigError", caught.value.exceptions[0]).reason is reason
+
+
+async def test_process_that_reads_no_requests_is_killed(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.performers.python_process.MAX_UNREAD_BYTES", 100_000)
+    performer = await start("hostile")
+    errors = await asyncio.gather(*(failure(performer, "block") for _ in range(2_000)))
+    assert {error.reason for error in errors} == {Reason.SANDBOX_VIOLATION}
+
+
+@dataclass
+class SlowChain:
+    running: int = 0
+    peak: int = 0
+
+    async def balance(self, account: Address) -> int:
+        self.running += 1
+        self.peak = max(self.peak, self.running)
+        await asyncio.sleep(0.2)
+        self.running -= 1
+        return 0
+
+
+async def test_concurrent_chain_reads_are_bounded_per_author(start: Start) -> None:
+    quota, chain = Quota(), SlowChain()
+    reader = ChainReader(BlockNumber(1), ChainTime(1), cast("ChainSource", chain))
+    performers = [await start("first", quota), await start("second", quota)]
+    await asyncio.gather(
+        *(each.perform(replace(call(each, "read", 100), chain=reader), TIMEOUT_S) for each in performers)
+    )
+    assert 1 < chain.peak <= MAX_CONCURRENT_CALLS
+
+
+async def test_idle_process_stops_and_restarts_on_demand(start: Start) -> None:
+    performer = await start("idle")
+    pid = await act(performer, "pid")
+    busy = asyncio.create_task(act(performer, "sleep", 0.1))
+    await asyncio.sleep(0)
+    assert not await performer.stop_if_idle()
+    await busy
+    assert not await performer.stop_if_idle(600)
+    assert await performer.stop_if_idle()
+    assert not performer.is_running
+    with pytest.raises(ProcessLookupError):
+        os.kill(pid, 0)
+    assert await act(performer, "pid") != pid
+
+
+async def test_code_does_not_run_if_confinement_fails(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    copy = shutil.copytree(PACKAGE.parent / "agent" / "sandbox", tmp_path / "sandbox")
+    (copy / "seccomp.py").write_text(
+        (copy / "seccomp.py").read_text().replace("libseccomp.so", "libmissing.so")
+    )
+    monkeypatch.setattr("agent.sandbox.confinement.LAUNCHER", copy / "launcher.py")
+    with pytest.raises(ExceptionGroup) as caught:
+        await start("hostile", prefix=f"open({str(tmp_path / 'ran')!r}, 'w')\n")
+    assert caught.group_contains(ConfigError, match="cannot provide.*libmissing.so.2 is not installed")
+    assert not (tmp_path / "ran").exists()
+
+
+def test_secrets_below_readable_paths_are_rejected(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(Path(msgpack.__file__).parent)
+    for secret in (tmp_path / "link" / "key", PACKAGE / "releases", Path(sys.base_prefix, "lib", "key")):
+        with pytest.raises(ConfigError) as caught:
+            Confinement(protected=(secret,)).command((), 1, ())
+        assert caught.value.reason is Reason.SANDBOX_EXPOSES_SECRET
+    assert not any(PACKAGE.parent.is_relative_to(path) for path in runtime_paths())
+
+
+def test_confined_process_dies_with_its_agent(tmp_path: Path) -> None:
+    script = tmp_path / "stays.py"
+    script.write_text("import time\nprint('running', flush=True)\ntime.sleep(20)\nprint('survived')\n")
+    agent_code = (
+        "import subprocess, sys; from agent.sandbox.confinement import Confinement; "
+        "subprocess.run(Confinement().command(sys.argv[1:], 2, ()), start_new_session=True)"
+    )
+    with subprocess.Popen([sys.executable, "-c", agent_code, script], stdout=subprocess.PIPE) as agent:
+        assert agent.stdout is not None
+        assert agent.stdout.readline() == b"running\n"
+        agent.kill()
+        assert agent.stdout.read() == b""
+
+
+def calls_allowed_by_unit() -> set[str]:
+    """Expand the `SystemCallFilter` lines of the agent's systemd unit."""
+    if shutil.which("systemd-analyze") is None:
+        pytest.skip("this machine has no systemd-analyze to expand system call groups")
+    listing = subprocess.run(
+        ["systemd-analyze", "syscall-filter"], capture_output=True, text=True, check=True
+    )
+    blocks = [re.sub(r"#.*", "", block).split() for block in listing.stdout.split("\n\n")]
+    groups = {names[0]: names[1:] for names in blocks if names and names[0].startswith("@")}
+
+    def expand(names: list[str]) -> set[str]:
+        return {call for name in names for call in (expand(groups[name]) if name in groups else {name})}
+
+    allowed: set[str] = set()
+    unit = (PACKAGE.parent / "deploy" / "systemd" / "hourglass-agent.service").read_text()
+    for is_denied, names in re.findall(r"^SystemCallFilter=(~?)(.*)", unit, re.MULTILINE):
+        allowed = allowed - expand(names.split()) if is_denied else allowed | expand(names.split())
+    return allowed
+
+
+def test_sandbox_works_under_the_systemd_units_filter() -> None:
+    def run(allowed: set[str]) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, str(HOSTILE.with_name("run_confined.py")), *allowed]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    allowed = calls_allowed_by_unit()
+    done = run(allowed)
+    assert done.stdout.endswith("every attempt was denied\n"), done.stdout + done.stderr
+    assert "Landlock is not available" in run(allowed - {"landlock_restrict_self"}).stderr
+
+
+def settings(tmp_path: Path, **more: object) -> AgentConfig:
+    (tmp_path / "key").write_text("mock")
+    return AgentConfig.model_validate(
+        {
+            "chain": {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": "0x" + "11" * 20},
+            "bus": {},
+            "operator_key": {"file": tmp_path / "key"},
+            "bls_key": {"keystore": tmp_path / "bls"},
+            "journal": tmp_path / "journal",
+            "operator_sets": [{"avs": "0x" + "22" * 20, "number": 1}],
+            "workflows": [str(tmp_path / "local" / "workflow.py")],
+        }
+        | more
+    )
+
+
+async def test_local_workflows_opt_in(tmp_path: Path, mocks: dict[str, Any]) -> None:
+    folder, config = install(tmp_path / "local"), settings(tmp_path, sandbox={})
+    assert set(protected_paths(config)) == {tmp_path / name for name in ("key", "bls", "journal")}
+    async with open_performer(config, samples.OPERATORS[0]) as performer:
+        assert isinstance(performer, PythonPerformer)
+        assert list(performer.files) == [str(folder / "workflow.py")]
+        assert (await act(performer, "attempts", mocks))["read the key"] == "PermissionError"
+    with pytest.raises(ExceptionGroup) as caught:
+        async with open_performer(config, samples.OPERATORS[0], settings_file=folder / "agent.yaml"):
+            pass
+    assert caught.group_contains(ConfigError, match="which contains .*agent.yaml")
+
+
+async def test_doctor_warns_only_about_unconfined_handlers(tmp_path: Path) -> None:
+    async def check(**more: object) -> list[tuple[CheckStatus, str]]:
+        resources = cast("NodeResources", SimpleNamespace(settings=settings(tmp_path, **more)))
+        return [(result.verdict, result.seen) async for result in check_sandbox(resources)]
+
+    (verdict, warning), support = await check()
+    assert verdict is CheckStatus.WARNS
+    assert str(tmp_path / "key") in warning
+    assert "Landlock ABI" in support[1]
+    assert await check(sandbox={}) == [support]
