@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
+
 HOSTILE = Path(__file__).parents[1] / "integration" / "agent" / "hostile_release"
 CHART_CONTEXT = "--user 10001:10001 --read-only --cap-drop ALL --security-opt no-new-privileges --tmpfs /tmp"
 

@@ -327,7 +327,9 @@ def test_confined_process_dies_with_its_agent(tmp_path: Path) -> None:
         "import subprocess, sys; from agent.sandbox.confinement import Confinement; "
         "subprocess.run(Confinement().command(sys.argv[1:], 2, ()), start_new_session=True)"
     )
-    with subprocess.Popen([sys.executable, "-c", agent_code, script], stdout=subprocess.PIPE) as agent:
+    with subprocess.Popen(
+        [sys.executable, "-c", agent_code, script], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+    ) as agent:
         assert agent.stdout is not None
         assert agent.stdout.readline() == b"running\n"
         agent.kill()
