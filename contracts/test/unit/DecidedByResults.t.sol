@@ -10,11 +10,11 @@ import {
     IWorkflowStateMachineTypes as Types
 } from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {Flows} from "../support/Flows.sol";
-import {Releases} from "../support/Releases.sol";
+import {EarlierReleases} from "../support/EarlierReleases.sol";
 
 /// @notice A phase whose condition is about results alone: an alarm, what to do if it is one, and what follows.
 /// @dev Plan: test/tree/decidedByResults.tree
-contract DecidedByResultsTest is Flows, Releases {
+contract DecidedByResultsTest is Flows, EarlierReleases {
     bytes private constant YES = abi.encode(1);
     bytes private constant NO = abi.encode(0);
     uint32 private constant ACTS = 1;

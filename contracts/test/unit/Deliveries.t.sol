@@ -10,11 +10,11 @@ import {CertifiedResult} from "../../src/interfaces/IResultConsumer.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {HostileConsumer, NotingConsumer, ReportReceiver} from "../support/Consumers.sol";
 import {Flows} from "../support/Flows.sol";
-import {Releases} from "../support/Releases.sol";
+import {EarlierReleases} from "../support/EarlierReleases.sol";
 
 /// @notice A consumer is called once with what was certified, whoever brings it and whatever the consumer does.
 /// @dev Plan: test/tree/deliveries.tree
-contract DeliveriesTest is Flows, Releases {
+contract DeliveriesTest is Flows, EarlierReleases {
     uint32 private constant GAS = 500_000;
     bytes private constant TEXT = "a result of more than thirty-two bytes, for people";
 

@@ -12,10 +12,10 @@ import {
 } from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {Quorum} from "../../src/libraries/Quorum.sol";
 import {Machines} from "../support/Machines.sol";
-import {Releases} from "../support/Releases.sol";
+import {EarlierReleases} from "../support/EarlierReleases.sol";
 
 /// @notice The state machine limits a table's age even if the verifier's staleness period is 0.
-contract TableExpiryTest is Machines, Releases {
+contract TableExpiryTest is Machines, EarlierReleases {
     bytes32 private workflowId;
 
     function setUp() public {

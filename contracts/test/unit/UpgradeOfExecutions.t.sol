@@ -7,12 +7,12 @@ import {FeeVault} from "../../src/FeeVault.sol";
 import {IFeeVaultTypes} from "../../src/interfaces/IFeeVault.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {Flows} from "../support/Flows.sol";
-import {Releases} from "../support/Releases.sol";
+import {EarlierReleases} from "../support/EarlierReleases.sol";
 
 /// @notice Executions of every kind that release 0.3.0 began read the same after the upgrade, and end. That release stored
 ///         more of each: see WorkflowStateMachineStorage. Its bytecode is a fixture.
 /// @dev Plan: test/tree/upgrade.tree
-contract UpgradeOfExecutionsTest is Flows, Releases {
+contract UpgradeOfExecutionsTest is Flows, EarlierReleases {
     bytes private constant SHORT = "ETH/USD=5008";
     bytes private constant MEDIUM = "a result of forty-five bytes, to be read by you";
     uint32 private constant MANY = 20;

@@ -4,7 +4,7 @@ pragma solidity ^0.8.30;
 import {Test} from "./Test.sol";
 
 /// @title State machines of earlier releases, as they were deployed
-abstract contract Releases is Test {
+abstract contract EarlierReleases is Test {
     /// @dev An implementation, with a registry and conditions of its own.
     function release030() internal returns (address) {
         string memory json = vm.readFile("test/fixtures/release-0.3.0.json");
