@@ -28,6 +28,8 @@ class SecretBinding(StrictModel):
     """The only hosts that receive the secret, each as `host` or `host:port`."""
     headers: tuple[str, ...] = CREDENTIAL_HEADERS
     """The headers that may carry the secret. Avoid headers that a server stores or displays, such as `User-Agent`."""
+    basic_user: str | None = Field(default=None, pattern=r"^[ -9;-~]{0,256}$")
+    """Allows the secret as this user's password in HTTP Basic authentication."""
     query: tuple[str, ...] = ()
     """The query parameters that may carry the secret, such as `apikey`."""
     path_prefix: str | None = None
@@ -82,7 +84,8 @@ class EgressConfig(StrictModel):
     max_concurrent: int = Field(default=16, ge=1, le=64)
     """Maximum number of requests in flight. Further requests wait."""
     requests_per_second: float = Field(default=50.0, gt=0, allow_inf_nan=False)
-    """Maximum sustained request rate, including retries and redirects. One second's worth may be sent in a burst."""
+    """Maximum sustained request rate, including retries, redirects and cache hits. A burst may use one second's worth.
+    """
     timeout_s: float = Field(default=300.0, gt=0, allow_inf_nan=False)
     """Maximum duration of a request, including waiting and retries. The handler may choose a shorter timeout."""
     retries: int = Field(default=2, ge=0, le=10)

@@ -90,12 +90,14 @@ class Gateway:
             insert_secrets(request, partial(self._secret_for, request, permissions)), bool(bound)
         )
         now = asyncio.get_running_loop().time()
-        if (cached := self._cache.get(request, now)) is not None:
-            return cached
         timeouts = (request.timeout_s, self.config.timeout_s, max(0.0, deadline - now))
         timeout_s = min(timeout for timeout in timeouts if timeout is not None)
         try:
             async with asyncio.timeout(timeout_s):
+                if (cached := self._cache.get(request, now)) is not None:
+                    # Copying a large response to the handler costs CPU, so cache hits are rate-limited too.
+                    async with self._limits.slot():
+                        return cached
                 response = await self._send_with_retries(request, bound, now + timeout_s)
         except TimeoutError:
             raise RefusedError(

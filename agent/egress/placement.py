@@ -53,7 +53,10 @@ def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:
     before, after = found.string[: found.start()], found.string[found.end() :]
     if is_unique and credentials is None and SCHEME.fullmatch(before) and not after:
         return before + _value_of(secret)
-    is_password = before.endswith(":") and before.count(":") == 1 and not after
+    is_password = secret.binding.basic_user is not None and (before, after) == (
+        f"{secret.binding.basic_user}:",
+        "",
+    )
     if is_unique and credentials is not None and (is_password or (before, after) == ("", ":")):
         return "Basic " + b64encode((before + _value_of(secret) + after).encode()).decode()
     raise _misplaced(secret, "next to other text, except a scheme such as `Bearer`, or in a repeated header")
@@ -103,6 +106,7 @@ def _value_of(secret: BoundSecret) -> str:
 def _misplaced(secret: BoundSecret, place: str) -> RefusedError:
     binding = secret.binding
     allowed = [f"header {name}" for name in binding.headers] + [f"parameter {name}" for name in binding.query]
+    allowed += [] if binding.basic_user is None else ["the password of the configured Basic user"]
     allowed += [f"the path after {binding.path_prefix}"] if binding.path_prefix else []
     return RefusedError(
         Reason.SECRET_NOT_ALLOWED,

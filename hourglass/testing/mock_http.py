@@ -36,6 +36,7 @@ class MockSecret:
         headers: The headers that may carry the secret.
         query: The query parameters that may carry the secret.
         path_prefix: The part of the path after which the secret may appear.
+        basic_user: The user whose password the secret may be, in HTTP Basic authentication.
     """
 
     value: str
@@ -43,6 +44,7 @@ class MockSecret:
     headers: Sequence[str] = CREDENTIAL_HEADERS
     query: Sequence[str] = ()
     path_prefix: str | None = None
+    basic_user: str | None = None
 
 
 def mock_egress(
@@ -72,6 +74,7 @@ def _bind(name: str, given: str | MockSecret, declared: Sequence[str]) -> BoundS
         headers=tuple(secret.headers),
         query=tuple(secret.query),
         path_prefix=secret.path_prefix,
+        basic_user=secret.basic_user,
     )
     return BoundSecret(name, binding, lambda: secret.value)
 

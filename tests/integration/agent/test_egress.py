@@ -265,8 +265,10 @@ async def test_releases_share_their_authors_concurrency_limit(world: World) -> N
     assert (await second.get(world.url())).text == "3"
 
 
-async def test_rate_limit_delays_requests(world: World) -> None:
+@pytest.mark.parametrize("cache_control", ["no-cache", "max-age=600"])
+async def test_rate_limit_delays_requests(world: World, cache_control: str) -> None:
     client = world.client(requests_per_second=0.01)
+    client.headers["Cache-Control"] = cache_control
     await client.get(world.url())
     with pytest.raises(httpx.TimeoutException):
         await client.get(world.url(), timeout=0.05)
@@ -343,7 +345,7 @@ async def test_full_cache_evicts(world: World) -> None:
 
 
 async def test_secret_is_inserted_where_the_operator_allows(world: World) -> None:
-    client = world.client({"query": ["apikey"], "path_prefix": "/v2/"})
+    client = world.client({"query": ["apikey"], "path_prefix": "/v2/", "basic_user": "user"})
     await client.post(world.url(path=f"/v2/{KEY}/x"), params={"apikey": KEY}, headers=AUTH, content=KEY)
     await client.get(world.url(), auth=("user", KEY))
     seen, basic = world.seen
@@ -365,6 +367,7 @@ async def test_secret_is_inserted_where_the_operator_allows(world: World) -> Non
         ("api.test", "/", {"Authorization": KEY + KEY}),
         ("api.test", "/", [("X-API-Key", "padding"), ("X_API_Key", "padding"), ("x-api-key", KEY)]),
         ("api.test", "/", {"Authorization": placeholder_for("UNDECLARED")}),
+        ("api.test", "/", {"Authorization": "Basic " + base64.b64encode(f"padding:{KEY}".encode()).decode()}),
         ("api.test", "/", {"Range": "bytes=0-3"}),
     ],
 )
