@@ -31,6 +31,7 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     StakeWeight,
 )
+from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous
 from hourglass.workflow.trigger_encoding import encode
@@ -293,3 +294,10 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
     weekly = replace(state(staleness_s=lasts_days * DAY_S), renewed_every_s=7 * DAY_S)
     found = {rule: how for how, _, rule in said(phase("vote", timeout_s=takes_days * DAY_S), of=weekly)}
     assert found.get("table_too_short") == severity
+
+
+def test_a_phase_with_large_observations_shows_its_limit() -> None:
+    large = replace(
+        phase("a"), phase_type=PhaseType.COORDINATION, metadata=encode_coordination("majority", True)
+    )
+    assert text("observation_limit", large) == "With 5 operators, an observation can have 16,384 bytes."
