@@ -6,13 +6,27 @@ from pydantic import Field, field_validator
 
 from hourglass.secrets.files import HEADER_NAME
 from hourglass.settings.types import FilePath, StrictModel
-from hourglass.workflow.declarations import is_host, is_secret_name
+from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
 from hourglass.workflow.http import MAX_REQUEST_BYTES
 
 MIB = 1024 * 1024
 CREDENTIAL_HEADERS = ("Authorization", "X-API-Key", "API-Key", "X-Goog-API-Key", "X-Auth-Token")
 PARAMETER_NAME = re.compile(r"[A-Za-z0-9_.~-]{1,64}")
 PATH_PREFIX = re.compile(r"/[A-Za-z0-9_.~/-]{0,255}")
+MOCK_ADDRESS = "127.0.0.1"
+MOCK_URL = re.compile(r"http://(?:127\.0\.0\.1|localhost):([1-9][0-9]{0,4})((?:/[A-Za-z0-9_.~-]*)*)")
+
+
+def check_mock_hosts(mocks: dict[str, str]) -> dict[str, str]:
+    """Return the mock servers' normalized URLs by host. Raises ValueError unless each server is on this machine."""
+    checked = {}
+    for host, url in zip(_exact_hosts(tuple(mocks)), mocks.values(), strict=True):
+        if (match := MOCK_URL.fullmatch(url)) is None or int(match[1]) > MAX_PORT:
+            raise ValueError(
+                f"write the mock server of {host} as http://{MOCK_ADDRESS}:PORT, with an optional path"
+            )
+        checked[host] = f"http://{MOCK_ADDRESS}:{match[1]}{match[2]}"
+    return checked
 
 
 def _exact_hosts(hosts: tuple[str, ...]) -> tuple[str, ...]:
@@ -75,6 +89,8 @@ class EgressConfig(StrictModel):
     """Hosts that may have private or loopback addresses and may use plain HTTP, each as `host` or `host:port`. Without
     a port, every port is allowed. The workflow must also declare the host.
     """
+    mock_hosts: dict[str, str] = Field(default={})
+    """For development: the URL of a server on 127.0.0.1 that receives a host's requests and secrets, by host."""
     ca_file: FilePath | None = None
     """PEM file with the CA certificates that verify servers, instead of the system trust store."""
     max_request_bytes: int = Field(default=MAX_REQUEST_BYTES, ge=0, le=MAX_REQUEST_BYTES)
@@ -93,6 +109,7 @@ class EgressConfig(StrictModel):
     cache_bytes: int = Field(default=4 * MIB, ge=0)
     """Size of the response cache, which only requests with `Cache-Control: max-age` use. 0 disables caching."""
 
+    _check_mock_hosts = field_validator("mock_hosts")(check_mock_hosts)
     _check_private_hosts = field_validator("private_hosts")(_exact_hosts)
 
     @field_validator("secrets")

@@ -12,6 +12,7 @@ from typing import Self
 from agent.egress.cache import ResponseCache
 from agent.egress.config import EgressConfig
 from agent.egress.limits import RequestLimits
+from agent.egress.mock_hosts import MockHostSender
 from agent.egress.placement import insert_secrets
 from agent.egress.requests import Request, Response, canonical_name, parse_request
 from agent.egress.responses import prepare_response
@@ -57,7 +58,9 @@ class Gateway:
         self.secrets = {secret.name: secret for secret in (*from_files, *secrets)}
         tls = None if config.ca_file is None else client_tls(config.ca_file, None, None)
         self._guard = AddressGuard(config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True)
-        self._sender = sender or NetworkSender(self._guard, config.max_concurrent)
+        self._sender: Sender = sender or NetworkSender(self._guard, config.max_concurrent)
+        if config.mock_hosts:
+            self._sender = MockHostSender(config.mock_hosts, self._sender, config.max_concurrent)
         self._limits = RequestLimits(config.max_concurrent, config.requests_per_second)
         self._cache = ResponseCache(config.cache_bytes)
         self._sleep = sleep

@@ -11,7 +11,7 @@ from typing import Any
 import hourglass
 from generators.docstrings import parse_docstring, render_function, render_signature
 from generators.prose import NOTE, table
-from hourglass import client
+from hourglass import client, pytest_plugin
 from hourglass.cli.config.schema import attribute_docstrings
 from hourglass.testing import handlers, mock_http, network, story
 from hourglass.workflow.starting_event import StartingEvent
@@ -107,6 +107,11 @@ SECTIONS = (
         "Testing on an in-memory network",
         "hourglass.testing.network",
         (network.memory_network, network.MemoryNetwork),
+    ),
+    Section(
+        "Testing with your own contracts",
+        "hourglass.pytest_plugin",
+        (pytest_plugin.start_project_network, pytest_plugin.ProjectNetwork),
     ),
     Section("Scripting a local network", "hourglass.testing.story", (story.LocalChain, story.calldata)),
 )

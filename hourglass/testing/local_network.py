@@ -17,6 +17,7 @@ from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
 from hourglass.testing.development_chain import keep_mining
 from hourglass.testing.forked_nodes import preload
+from hourglass.testing.handler_access import HandlerAccess
 from hourglass.testing.nats_server import (
     CLI_BUS_USER,
     NatsServer,
@@ -45,6 +46,8 @@ class OperatorPlan:
     weight: int | Mapping[OperatorSetRef, int]
     """The operator's stake: one weight for all operator sets, or a weight per operator set."""
     workflows: tuple[str, ...]
+    access: HandlerAccess = field(default_factory=HandlerAccess, kw_only=True)
+    """The secrets and mock servers for `ctx.http`."""
     environment: Mapping[str, str] = field(default_factory=dict)
     """The handlers' environment."""
     performer: Mapping[str, Any] | None = None
@@ -92,6 +95,8 @@ class NetworkPlan:
     """If True, operators load changed handlers automatically."""
     endpoint: Literal["http", "ws", "ipc"] = "http"
     """The transport over which nodes connect to the chain."""
+    sandbox: Mapping[str, Any] | None = None
+    """The agents' `sandbox` setting, which confines the operators' workflow files."""
 
 
 @dataclass(slots=True)
@@ -283,6 +288,8 @@ def _build_agent(
         "workflows": list(plan.workflows),
         "reload": network_plan.reload,
         "environment": dict(plan.environment),
+        "egress": plan.access.write(folder),
+        **({} if network_plan.sandbox is None else {"sandbox": dict(network_plan.sandbox)}),
     } | keys.write(folder, network.deployment)
     settings |= _tracing_settings(network_plan, plan.name)
     if plan.performer is not None:

@@ -16,6 +16,8 @@ SERIES_CENTS = (499_812, 500_140, 500_455, 500_120, 499_930, 501_015)
 HIGH_SERIES_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
 """A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
 NOISE_CENTS = 75
+PRICE_HOSTS = ("a.prices.example", "b.prices.example", "c.prices.example")
+"""The hosts that this server replaces on local networks. RFC 2606 reserves `.example`, so they never resolve."""
 
 
 @asynccontextmanager
@@ -27,6 +29,8 @@ async def serve_prices(
 
     async def price(request: web.Request) -> web.Response:
         operator = request.match_info["operator"]
+        if request.host in PRICE_HOSTS:
+            operator = f"{operator}@{request.host}"
         step = last_step[operator] = last_step.get(operator, -1) + 1
         noise = Random(f"{seed}/{operator}/{step}").randint(-NOISE_CENTS, NOISE_CENTS)
         cents = series[step % len(series)] + noise
@@ -35,7 +39,7 @@ async def serve_prices(
         )
 
     application = web.Application()
-    application.add_routes([web.get("/{operator}", price)])
+    application.add_routes([web.get("/{operator}", price), web.get("/{operator}/{pair:.*}", price)])
     runner = web.AppRunner(application, access_log=None)
     await runner.setup()
     try:

@@ -40,6 +40,8 @@ class ReloadWatcher:
     """The deposit of each schedule, in ether."""
     _consumers: dict[str, list[str | None]] = field(default_factory=dict)
     """The consumer address of each phase at the last check, by workflow."""
+    _names: dict[str, str] = field(default_factory=dict)
+    """Each workflow's name when the network started, by spec."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
     """The names of the operators that have loaded each version of the code."""
     _failed_versions: set[str] = field(default_factory=set)
@@ -48,7 +50,8 @@ class ReloadWatcher:
     async def watch(self) -> None:
         """Follow the agents' logs and report reloads until cancelled."""
         for spec in self.served:
-            phases = load_workflow(spec).compile().phases
+            workflow = load_workflow(spec)
+            self._names[spec], phases = workflow.name, workflow.compile().phases
             accounts = (None if phase.consumer is None else phase.consumer.account for phase in phases)
             self._consumers[spec] = [None if account is None else str(account) for account in accounts]
         with ExitStack() as stack:
@@ -85,8 +88,14 @@ class ReloadWatcher:
         _print_with_time(
             f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]"
         )
+        released = await self._released() if self._names else {}
+        for name in released.values():
+            _print_with_time(
+                f"{escape(name)} runs a published release, which this edit does not change. Publish again, or return "
+                "to your files with `hourglass workflow register`."
+            )
         for spec in redefined:
-            if spec not in self.schedules:
+            if spec not in self.schedules and spec not in released:
                 _print_with_time(
                     "The workflow's definition has changed, too, and operators serve only the new definition. "
                     "Register it:"
@@ -94,7 +103,7 @@ class ReloadWatcher:
                 _print_register_command(spec)
         for spec in self.served:
             is_complete, consumers_changed = await self._review(spec)
-            if not is_complete:
+            if not is_complete or spec in released:
                 continue
             if spec in self.schedules:
                 await self._register(spec, spec in redefined)
@@ -104,6 +113,20 @@ class ReloadWatcher:
                     "The workflow now delivers its results to another contract. Register the change:"
                 )
                 _print_register_command(spec)
+
+    async def _released(self) -> dict[str, str]:
+        """Return the names of the workflows whose latest version is bound to a release, by spec."""
+        from hourglass.chain.client import EvmChain
+        from hourglass.cli.common.network import load_network
+        from hourglass.workflow.release import release_of
+
+        released = {}
+        async with EvmChain.connect(load_network(self.network.network_file).chain) as chain:
+            for spec, name in self._names.items():
+                latest = await chain.latest_workflow(self.network.deployment.admin.address, name)
+                if latest is not None and release_of(latest.definition) is not None:
+                    released[spec] = name
+        return released
 
     async def _review(self, spec: str) -> tuple[bool, bool]:
         """Validate the edited workflow and print the findings.

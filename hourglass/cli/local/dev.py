@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from datetime import datetime
@@ -79,6 +79,38 @@ def dev(
             "operator's name. Repeatable.",
         ),
     ] = None,
+    secret: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME[=VALUE]",
+            help="A secret for `ctx.secret`. Without a value, it is read from the environment variable NAME. "
+            "Repeatable.",
+        ),
+    ] = None,
+    mock: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="HOST=URL",
+            help="Send the `ctx.http` requests for a host to a local server, such as "
+            "api.example.com=http://127.0.0.1:8080. {name} is replaced by the operator's name. Repeatable.",
+        ),
+    ] = None,
+    sandbox: Annotated[
+        bool | None,
+        typer.Option(
+            "--sandbox/--no-sandbox",
+            help="Confine the handlers as operators confine a release. Default: `dev.sandbox` in hourglass.yaml.",
+        ),
+    ] = None,
+    index: Annotated[
+        str | None,
+        typer.Option(
+            metavar="URL",
+            envvar="PIP_INDEX_URL",
+            help="The package index or folder of wheels from which operators install a published release's "
+            "dependencies.",
+        ),
+    ] = None,
     chains: Annotated[
         int,
         typer.Option(
@@ -121,7 +153,9 @@ def dev(
         _require_free_port(option, port)
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
-    from hourglass.cli.project.settings import find_project
+    from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
+    from hourglass.cli.project.dev_settings import DevConfig
+    from hourglass.cli.project.settings import find_project, load_project
 
     served = tuple(
         str(Path(spec).resolve()) if ".py:" in spec or spec.endswith(".py") else spec
@@ -133,10 +167,20 @@ def dev(
         served = served or project.specs
     served = served or (f"{EXAMPLES}/price_agreement/workflow.py:oracle",)
     given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
+    settings = DevConfig() if folder is None else load_project(folder).dev
+    secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
 
-    def plan(feed_url: str) -> "NetworkPlan":
+    async def plan(feed_url: str) -> "NetworkPlan":
         resolved_plan = network_plan(feed_url, served, operators, given, stakes)
         require_known_sets(resolved_plan, ecdsa_sets or (), stakes)
+        declared = [load_workflow(spec).permissions for spec in served]
+        resolved_plan = with_access(resolved_plan, declared, settings, secrets, mocks)
+        for name in sorted(
+            {name for permissions in declared for name in permissions.secrets} - secrets.keys()
+        ):
+            _warn(f"Operators lack the secret {name}: pass --secret {name}=VALUE.")
+        if settings.sandbox if sandbox is None else sandbox:
+            resolved_plan = await with_sandbox(resolved_plan, folder, _warn)
         resolved_plan = replace(
             resolved_plan, chain_port=chain_port, bus_port=bus_port, block_s=block_time, chains=chains
         )
@@ -146,12 +190,12 @@ def dev(
 
 
 async def _dev(
-    plan: "Callable[[str], NetworkPlan]", served: tuple[str, ...], project: LocalProject | None
+    plan: "Callable[[str], Awaitable[NetworkPlan]]", served: tuple[str, ...], project: LocalProject | None
 ) -> None:
     from hourglass.testing.local_network import start_local
 
     async with serve_example_prices() as feed_url:
-        resolved_plan = plan(feed_url)
+        resolved_plan = await plan(feed_url)
         print_note("Starting a local network …")
         async with start_local(
             resolved_plan,
@@ -161,7 +205,7 @@ async def _dev(
             with link_network_file(network.network_file):
                 # An event starts nothing before its schedule exists, so create the schedules before the ready line.
                 schedules, descriptions = await _create_schedules(network, served)
-                _print_network_summary(network, served)
+                _print_network_summary(network, served, resolved_plan.sandbox is not None)
                 for description in descriptions:
                     out.print(f"\n{description}")
                 async with asyncio.TaskGroup() as group:
@@ -224,7 +268,11 @@ def _print_with_time(message: str) -> None:
     out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"))
 
 
-def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...]) -> None:
+def _warn(message: str) -> None:
+    err.print(message, style="yellow")
+
+
+def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_confined: bool) -> None:
     running = "[bold green]The local network is running.[/bold green]"
     out.print(parse_markup(f"{running} Press Ctrl-C to stop it and remove its files.\n"))
     out.print(f"  chain            {network.anvil.rpc_url} (id {network.anvil.chain_id})")
@@ -239,6 +287,7 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...]) -> 
     out.print(f"  status API       {network.api_url}/status")
     out.print(f"  network file     {network.network_file}")
     out.print(f"  settings, logs   {network.folder}, a folder for each node")
+    out.print(f"  handlers         {'confined, as in a release' if is_confined else 'not confined'}")
     for node in network.agents:
         out.print(f"  {node.name:16} {node.account.address}")
     out.print("\nIn another terminal, from this folder:")
@@ -268,7 +317,9 @@ def network_plan(
 
     An operator has the same stake in every operator set, unless `stakes` overrides the stakes of that set.
     """
+    from hourglass.testing.handler_access import HandlerAccess
     from hourglass.testing.local_network import NetworkPlan, OperatorPlan
+    from hourglass.testing.price_feed import PRICE_HOSTS
 
     plans, sets, default_stakes = [], operator_sets_of(workflows), tuple(islice(cycle(WEIGHTS), operators))
     for number in range(operators):
@@ -276,7 +327,8 @@ def network_plan(
         custom_environment = {key: value.replace("{name}", name) for key, value in environment.items()}
         handler_environment = {"PRICE_FEED_URL": f"{feed_url}/{name}"} | custom_environment
         weights = {set_name: (stakes or {}).get(set_name, default_stakes)[number] for set_name in sets}
-        plans.append(OperatorPlan(name, weights, workflows, handler_environment))
+        access = HandlerAccess(mock_hosts=dict.fromkeys(PRICE_HOSTS, f"{feed_url}/{name}"))
+        plans.append(OperatorPlan(name, weights, workflows, handler_environment, access=access))
     return NetworkPlan(tuple(plans), operator_sets=sets)
 
 

@@ -33,7 +33,9 @@ def compile_if_changed(folder: Path) -> None:
     if not changed:
         return
     if (forge := shutil.which("forge")) is None:
-        warnings.warn(f"{changed[0]} is newer than {out}, and forge is not on PATH to rebuild it.", stacklevel=1)
+        warnings.warn(
+            f"{changed[0]} is newer than {out}, and forge is not on PATH to rebuild it.", stacklevel=1
+        )
         return
     build = subprocess.run([forge, "build"], cwd=out.parent, capture_output=True, text=True, check=False)
     if build.returncode:

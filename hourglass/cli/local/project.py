@@ -46,11 +46,11 @@ class LocalProject:
 
         for contract in await deploy_locally(self.folder, network):
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
-        await self._run_story_hook("prepare", network)
+        await self.run_story_hook("prepare", network)
 
     async def play_story(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
-        await self._run_story_hook("play", network)
+        await self.run_story_hook("play", network)
 
     async def try_play_story(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
@@ -98,7 +98,8 @@ class LocalProject:
         known = read_addresses(self.folder, network.anvil.chain_id)
         return {address: name for name, address in known.items()}
 
-    async def _run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
+    async def run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
+        """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails."""
         from hourglass.testing.story import LocalChain
 
         path = self.folder / STORY_FILE

@@ -11,6 +11,7 @@ from pydantic import Field
 
 from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.config.loading import check_settings, read_raw_settings
+from hourglass.cli.project.dev_settings import DevConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.releases.config import ReleaseConfig
@@ -36,6 +37,8 @@ class ProjectConfig(StrictModel):
     """Mock contracts for local networks, in the same format as `contracts` and deployed first. On other chains,
     addresses.json must give the addresses of the real contracts.
     """
+    dev: DevConfig = Field(default_factory=DevConfig)
+    """How `hourglass dev` and the `project_network` fixture run the handlers."""
     release: ReleaseConfig = Field(default_factory=ReleaseConfig)
     """The contents of the project's releases."""
 

@@ -1,0 +1,99 @@
+"""Turns a developer's secrets, mock servers and sandbox choice into the settings of local operators."""
+
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.errors import ConfigError
+from hourglass.workflow.declarations import is_secret_name
+from hourglass.workflow.permissions import Permissions, overlap
+
+if TYPE_CHECKING:
+    from hourglass.cli.project.dev_settings import DevConfig
+    from hourglass.testing.local_network import NetworkPlan
+
+PRICE_FEED_URL = "PRICE_FEED_URL"
+"""The variable through which unconfined handlers find the mock price source."""
+
+
+def parse_secrets(options: Iterable[str]) -> dict[str, str]:
+    """Parse `--secret NAME=VALUE` options. A bare NAME reads the environment variable. Raises ConfigError."""
+    secrets = {}
+    for option in options:
+        name, has_value, value = option.partition("=")
+        # Do not quote the option: it may be a bare value.
+        if not is_secret_name(name):
+            raise invalid_config("--secret: expected NAME=VALUE, or the NAME of an environment variable.")
+        secrets[name] = value if has_value else os.environ.get(name, "")
+        if not secrets[name]:
+            raise invalid_config("--secret: the value is empty, or the environment variable is not set.")
+    return secrets
+
+
+def with_access(
+    plan: "NetworkPlan",
+    declared: Sequence[Permissions],
+    settings: "DevConfig",
+    secrets: Mapping[str, str],
+    mocks: Mapping[str, str],
+) -> "NetworkPlan":
+    """Give every operator these secrets and mock servers. In a URL, {name} is replaced by the operator's name.
+
+    Raises ConfigError for a secret or host that no workflow declares, or a mock server that is not on this machine.
+    """
+    from agent.egress.config import check_mock_hosts
+
+    bindings = {name: _binding(name, declared, settings) for name in secrets}
+    for host in mocks:
+        if not any(overlap(permissions.hosts, [host.lower()]) for permissions in declared):
+            raise invalid_config(f"Cannot mock {host!r}: no workflow lists it in `hosts`.")
+    operators = []
+    for operator in plan.operators:
+        try:
+            own = check_mock_hosts(
+                {host: url.replace("{name}", operator.name) for host, url in mocks.items()}
+            )
+        except ValueError as error:
+            raise invalid_config(f"--mock: {error}.") from error
+        mock_hosts = {**operator.access.mock_hosts, **own}
+        access = replace(operator.access, secrets=secrets, bindings=bindings, mock_hosts=mock_hosts)
+        operators.append(replace(operator, access=access))
+    return replace(plan, operators=tuple(operators))
+
+
+def _binding(name: str, declared: Sequence[Permissions], settings: "DevConfig") -> dict[str, Any]:
+    hosts = sorted({host for own in declared if name in own.secrets for host in own.hosts})
+    if not hosts:
+        raise invalid_config(f"No workflow lists {name} in `secrets`, together with `hosts` to send it to.")
+    placement = settings.secrets[name].model_dump(mode="json") if name in settings.secrets else {}
+    return placement | {"hosts": placement.get("hosts") or hosts}
+
+
+async def with_sandbox(
+    plan: "NetworkPlan", folder: Path | None, warn: Callable[[str], None]
+) -> "NetworkPlan":
+    """Confine the handlers to the project's folder. If this system cannot, call `warn` and return the plan as it is."""
+    from agent.sandbox.support import probe_sandbox
+
+    try:
+        await probe_sandbox()
+    except ConfigError as error:
+        warn(
+            "This system cannot confine handlers, so code that works here may fail on operators, and published "
+            f"releases do not run here. {error.detail}"
+        )
+        return plan
+    # A release gets no environment variables, so do not let code depend on the preset one.
+    operators = tuple(
+        replace(
+            operator,
+            environment={
+                name: value for name, value in operator.environment.items() if name != PRICE_FEED_URL
+            },
+        )
+        for operator in plan.operators
+    )
+    return replace(plan, operators=operators, sandbox={"readable": [] if folder is None else [str(folder)]})

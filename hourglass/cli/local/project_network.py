@@ -1,0 +1,141 @@
+"""Runs a project's contracts and workflows on a local network, for the project's own tests."""
+
+import asyncio
+import warnings
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
+from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
+from hourglass.cli.local.handler_access import with_access, with_sandbox
+from hourglass.cli.local.project import LocalProject
+from hourglass.cli.project.settings import load_project
+from hourglass.cli.schedule.declared import start_declared_schedules
+from hourglass.client.connection import Connection
+from hourglass.client.execution import Execution, start
+from hourglass.client.registration import register
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.project.workflow_files import load_workflow
+from hourglass.records.sources import Sources
+from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
+from hourglass.testing.mock_http import MockHttp
+from hourglass.testing.mock_server import serve_mock
+from hourglass.testing.story import LocalChain
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.durations import whole_seconds
+
+
+@dataclass(slots=True)
+class ProjectNetwork:
+    """A running local network with a project's contracts deployed and its workflows registered.
+
+    Attributes:
+        chain: Sends transactions to the project's contracts and reads them. Its first account is the creator.
+        http: Mocks every host that the workflows declare, as in `memory_network`. Assign it at any time.
+        nodes: The processes and their logs: `nodes.logs()`.
+    """
+
+    chain: LocalChain
+    http: MockHttp | None
+    nodes: LocalNetwork
+    _connection: Connection
+
+    async def execute(self, workflow: Workflow, payload: bytes = b"") -> Execution:
+        """Start an execution as the workflow's creator.
+
+        Args:
+            workflow: One of the workflows in `hourglass.yaml`.
+            payload: The execution's input, which handlers read as `ctx.payload`.
+
+        Returns:
+            A handle whose `result(phase)` waits for a phase's result.
+
+        Raises:
+            ConfigError: The project has no such workflow.
+        """
+        chain, sender = self._connection.chain, self._connection.required_sender
+        registered = await chain.latest_workflow(sender.account.address, workflow.name)
+        if registered is None:
+            raise unknown_name(f"Workflow {workflow.name!r} is not in `workflows` of hourglass.yaml.")
+        return Execution(await start(chain, sender, registered, payload), workflow, self._connection)
+
+    async def advance(self, duration: int | str | timedelta) -> None:
+        """Move the chain's clock forward.
+
+        Args:
+            duration: Seconds, a `timedelta`, or text such as "1d".
+        """
+        await self.nodes.anvil.increase_time(whole_seconds(duration))
+
+
+@asynccontextmanager
+async def start_project_network(
+    folder: Path,
+    *,
+    operators: int = 3,
+    secrets: Mapping[str, str] | None = None,
+    http: MockHttp | None = None,
+    schedules: bool = False,
+) -> AsyncIterator[ProjectNetwork]:
+    """Run a project on anvil, with real agents and an aggregator, for the duration of an `async with` block.
+
+    Changed contracts are compiled first. They are deployed at the addresses that `contract_address` returns, and then
+    `prepare` in `story.py` runs. Handlers run in other processes, so `monkeypatch` does not affect them.
+
+    Args:
+        folder: The folder that contains `hourglass.yaml`.
+        operators: The number of operators, at most 25.
+        secrets: The values of the workflows' secrets, by name.
+        http: The initial mock of the workflows' hosts. No `ctx.http` request leaves this machine.
+        schedules: Whether to create the workflows' schedules. A timed schedule starts one execution immediately.
+
+    Yields:
+        The running network.
+
+    Raises:
+        ConfigError: The project does not compile, deploy or load, or an argument is invalid.
+    """
+    if not 1 <= operators <= MAX_OPERATORS:
+        raise invalid_config(f"`operators` is {operators}, but a local network has 1 to {MAX_OPERATORS}.")
+    settings, project = load_project(folder), LocalProject(folder, lambda _: None)
+    await asyncio.to_thread(compile_if_changed, folder)
+    workflows = [load_workflow(spec) for spec in project.specs]
+    running: ProjectNetwork | None = None
+
+    async def prepare(nodes: LocalNetwork) -> None:
+        await deploy_at_known_addresses(folder, nodes.anvil, nodes.deployment)
+        await project.run_story_hook("prepare", nodes)
+
+    async with AsyncExitStack() as stack:
+        url = await stack.enter_async_context(serve_mock(lambda: http if running is None else running.http))
+        mocks = {host: url for workflow in workflows for host in workflow.hosts}
+        declared = [workflow.permissions for workflow in workflows]
+        plan = with_access(
+            network_plan(url, project.specs, operators, {}), declared, settings.dev, secrets or {}, mocks
+        )
+        if settings.dev.sandbox:
+            plan = await with_sandbox(plan, folder, warnings.warn)
+        nodes = await stack.enter_async_context(start_local(plan, prepare=prepare))
+        config = load_network(nodes.network_file)
+        chain = await stack.enter_async_context(EvmChain.connect(config.chain))
+        sender = TransactionSender.from_config(chain, nodes.deployment.admin, config.chain)
+        for workflow in workflows:
+            if schedules and workflow.runs_by_itself:
+                await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
+            else:
+                definition = workflow.compile()
+                deliveries = await deliveries_for(definition, chain, config.chain)
+                await register(chain, sender, definition, deliveries=deliveries)
+        sources = Sources(
+            config.aggregators, "", {str(address): name for address, name in config.names.items()}
+        )
+        connection = Connection(chain, sender, POLL_INTERVAL_S, sources=sources)
+        running = ProjectNetwork(LocalChain.from_anvil(nodes.anvil, print), http, nodes, connection)
+        yield running
