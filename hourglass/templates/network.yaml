@@ -11,3 +11,5 @@ chain:
   # eigenlayer: {rpc_url: https://ethereum-archive.example.org}
 key:
   file: owner.key # the account that registers the workflow and pays for gas: 64 hex digits, or a keystore
+bus: # `hourglass release publish` uploads here. Replace this section with the bus.yaml that the AVS's team sends you
+  url: tls://nats.example.org:4222

@@ -105,7 +105,7 @@ def wait_for_output(process: subprocess.Popen[str], pattern: str) -> re.Match[st
 
 def follow_tutorial(terminal: Terminal) -> None:
     """Run every step after the installation."""
-    _, create, prepare, build, test, serve, inspect = blocks(TUTORIAL, "sh")
+    _, create, prepare, build, test, serve, inspect, publish = blocks(TUTORIAL, "sh")
     terminal.run(create)
     terminal.run(prepare)
     terminal.save_files(TUTORIAL)
@@ -115,6 +115,7 @@ def follow_tutorial(terminal: Terminal) -> None:
         expected = re.sub(r"\d+", r"(\\d+)", blocks(TUTORIAL, "text")[-1].strip())
         assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
         assert "COMPLETED" in terminal.run(inspect)
+        assert "my-oracle v2 (current)" in terminal.run(publish)
 
 
 def test_tutorial_delivers_a_price_to_the_consumer(tmp_path: Path) -> None:
@@ -143,7 +144,7 @@ def test_chainlink_ports_fulfill_a_request_and_perform_an_upkeep(tmp_path: Path)
     terminal.run(build)
 
     with terminal.running(f"{serve} --workflow quotes.py --workflow upkeep.py") as network:
-        wait_for_output(network, "upkeep .*schedule 0x")  # Events from before a schedule start nothing.
+        wait_for_output(network, "The local network is running")
         settings = yaml.safe_load((project / ".hourglass" / "network.yaml").read_text("utf-8"))
         author = Author(settings["chain"]["rpc_url"])
         quotes = json.loads((project / "addresses.json").read_text("utf-8"))["31337"]["Quotes"]

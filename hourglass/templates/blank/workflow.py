@@ -2,13 +2,15 @@
 
 from hourglass import Context, Workflow, stake_weighted_median
 
-service = Workflow("service-name")
+service = Workflow("service-name", hosts=[])  # list the hosts that handlers reach through ctx.http
 
 
 @service.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
-    """Return this operator's observation. Read your data source here; the result is the stake-weighted
-    median."""
+    """Return this operator's observation. The result is the stake-weighted median.
+
+    Read your data source here, for example with `await ctx.http.get("https://api.example.com/price")`.
+    """
     return 42
 
 

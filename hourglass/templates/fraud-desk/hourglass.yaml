@@ -7,3 +7,6 @@ contracts:
 stand_ins:
   # A mock of your token for local networks. For a real network, add the token's address to addresses.json.
   Token: [Coin, $creator]
+
+dev:
+  sandbox: true # confine handlers on the local network, as operators confine a release

@@ -10,3 +10,6 @@ stand_ins:
   # addresses.json.
   Token: [Coin, $creator]
   Protocol: [Coin, $creator]
+
+dev:
+  sandbox: true # confine handlers on the local network, as operators confine a release

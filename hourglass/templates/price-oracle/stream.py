@@ -2,11 +2,11 @@
 
 from hourglass import Context, Workflow, moved_by
 
-from workflow import my_price
+from workflow import SOURCES, my_price
 
 DECIMALS = 8
 
-ticker = Workflow("service-name-stream")
+ticker = Workflow("service-name-stream", hosts=SOURCES)
 
 
 @ticker.continuous(
@@ -19,12 +19,7 @@ ticker = Workflow("service-name-stream")
 )
 async def price(ctx: Context) -> int:
     """Return this operator's price. Each stream value is the stake-weighted median of these observations."""
-    observed = int(await my_price() * 10**DECIMALS)
-    if observed <= 0:
-        raise ValueError(
-            f"the source returned {observed}, not a positive price"
-        )  # a failing source may return 0
-    return observed
+    return int(await my_price(ctx) * 10**DECIMALS)
 
 
 ticker.every("@daily", overlap="start")

@@ -1,10 +1,8 @@
-"""A price oracle: operators agree on a price from their own sources and update an on-chain feed."""
+"""A price oracle: operators agree on a price from several sources and update an on-chain feed."""
 
 import asyncio
-import json
-import os
-import urllib.request
 from decimal import Decimal
+from statistics import median
 
 from hourglass import (
     Context,
@@ -21,15 +19,28 @@ LATEST = "latestRoundData()(uint80,int256,uint256,uint256,uint80)"
 DECIMALS = "decimals()(uint8)"  # the number of decimals is set in hourglass.yaml
 MOVED_BPS = 50  # deviation threshold: update the feed when the price has moved by 0.5 %
 HEARTBEAT_S = 3600  # heartbeat: also update the feed when its price is an hour old
+# Replace these hosts, which `hourglass dev` mocks, with independent price APIs.
+SOURCES = ["a.prices.example", "b.prices.example", "c.prices.example"]
 
-oracle = Workflow("service-name")
+oracle = Workflow("service-name", hosts=SOURCES)  # handlers can reach no other host
 
 
-async def my_price() -> Decimal:
-    """Fetch the current price in dollars from the source that this operator has configured."""
-    url = os.environ["PRICE_FEED_URL"]  # must return JSON such as {"price": 4998.12}
-    with await asyncio.to_thread(urllib.request.urlopen, url, timeout=5) as response:
-        return Decimal(str(json.load(response)["price"]))
+async def fetch_price(ctx: Context, host: str) -> Decimal:
+    """Fetch the price in dollars from a source that returns JSON such as {"price": 4998.12}."""
+    response = await ctx.http.get(f"https://{host}/ETH-USD", timeout=5)
+    price = Decimal(response.raise_for_status().json(parse_float=Decimal)["price"])
+    if not price.is_finite() or price <= 0:  # a failing source may return zero
+        raise ValueError(f"{host} returned {price}, not a positive price")
+    return price
+
+
+async def my_price(ctx: Context) -> Decimal:
+    """Return the median of the sources' prices. Most sources must respond."""
+    results = await asyncio.gather(*(fetch_price(ctx, host) for host in SOURCES), return_exceptions=True)
+    prices = [result for result in results if isinstance(result, Decimal)]
+    if 2 * len(prices) <= len(SOURCES):
+        raise ValueError(f"too few sources returned a price: {results}")
+    return median(prices)
 
 
 @oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
@@ -40,14 +51,14 @@ async def agree(ctx: Context) -> int:
     than a third of the stake is faulty.
     """
     decimals = await ctx.chain.call(FEED, DECIMALS)
-    return int(await my_price() * 10**decimals)
+    return int(await my_price(ctx) * 10**decimals)
 
 
 @oracle.immediate(after=[agree], operator_set=1, threshold="66.67%", timeout=60)
 async def is_due(ctx: Context) -> bool:
     """Return True if the price has crossed the deviation threshold or the heartbeat has elapsed."""
     if ctx.result(agree) <= 0:
-        return False  # a failing source may return zero
+        return False  # the price is too small for the feed's decimals
     try:
         _, feed_price, _, updated_at, _ = await ctx.chain.call(FEED, LATEST)
     except ContractError:

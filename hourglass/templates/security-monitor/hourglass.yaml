@@ -7,3 +7,6 @@ contracts:
 stand_ins:
   # A mock of your protocol for local networks. For a real network, add the protocol's address to addresses.json.
   Vault: [Vault, $creator]
+
+dev:
+  sandbox: true # confine handlers on the local network, as operators confine a release

@@ -10,3 +10,6 @@ stand_ins:
   Token: [Coin, $creator]
   Steady: [InterestVault, $Token, 4000]
   Bold: [InterestVault, $Token, 1000]
+
+dev:
+  sandbox: true # confine handlers on the local network, as operators confine a release

@@ -1,49 +1,47 @@
 """Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
-from decimal import Decimal
-
+import httpx
 import pytest
 from hourglass.testing.consumers import DeliveredResult
+from hourglass.testing.handlers import agreed, context_for
+from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.network import memory_network
 
-import workflow
-from workflow import DECIMALS, FEED, LATEST, oracle
+from workflow import DECIMALS, FEED, LATEST, SOURCES, agree, oracle
 
 PRICE = 5_001
 
 
-async def delivered_prices(monkeypatch: pytest.MonkeyPatch, *sources: int) -> list[int]:
-    """Return the prices delivered to the feed. The first operators observe `sources`, and the rest PRICE."""
-    prices, calls = iter(sources), list[DeliveredResult]()
+def sources(*first: object) -> MockHttp:
+    """Mock the price sources. The first sources return these prices, and the rest PRICE."""
+    prices = dict(zip(SOURCES, first, strict=False))
+    return lambda request: httpx.Response(200, json={"price": prices.get(request.url.host, PRICE)})
 
-    async def my_price() -> Decimal:
-        return Decimal(next(prices, PRICE))
+
+@pytest.mark.parametrize("first_price", [PRICE, 0, 1, 10**30, "NaN"])
+async def test_one_faulty_source_does_not_move_the_price(first_price: object) -> None:
+    calls = list[DeliveredResult]()
 
     def latest() -> tuple[int, ...]:
         assert calls, "no price yet"
         return 1, calls[-1].value, 0, 0, 1
 
-    monkeypatch.setattr(workflow, "my_price", my_price)
     async with memory_network(
         oracle,
         [1] * 5,
+        http=sources(first_price),
         consumers={FEED: calls.append},
         chain={FEED: {LATEST: latest, DECIMALS: 8}},
     ) as network:
         await network.ended(await network.execute())
-    return [call.value for call in calls]
+    assert [call.value for call in calls] == [PRICE * 10**8]
 
 
-async def test_the_feed_gets_the_price(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert await delivered_prices(monkeypatch) == [PRICE * 10**8]
+def test_one_faulty_operator_does_not_move_the_price() -> None:
+    assert agreed(agree, [(10**30, 1), (PRICE, 1), (PRICE, 1), (PRICE, 1)]) == PRICE
 
 
-@pytest.mark.parametrize("bad_price", [0, 1, 10**30])
-async def test_one_faulty_source_does_not_move_the_price(
-    monkeypatch: pytest.MonkeyPatch, bad_price: int
-) -> None:
-    assert await delivered_prices(monkeypatch, bad_price) == [PRICE * 10**8]
-
-
-async def test_zero_price_is_not_delivered(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert await delivered_prices(monkeypatch, 0, 0, 0, 0, 0) == []
+async def test_no_price_is_observed_if_most_sources_fail() -> None:
+    ctx = context_for(agree, http=sources(0, 0), chain={FEED: {DECIMALS: 8}})
+    with pytest.raises(ValueError, match="too few sources"):
+        await agree.handler(ctx)
