@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
 
@@ -27,7 +27,7 @@ class DirectPerformer:
     """Performer that runs a test's handlers in the current process, without a sandbox."""
 
     workflows: Mapping[bytes, Workflow]
-    egress: Egress | None = None
+    egress: Egress | None = field(default=None, kw_only=True)
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of the phase or task."""

@@ -64,7 +64,7 @@ def start_agent(
         _chain_settings(network), sets, api={"port": 0}, tracing=_tracing_settings(network)
     )
     workflow_hash = b"" if workflow.has_only_tasks else definition_hash(workflow.compile())
-    performer = DirectPerformer({workflow_hash: workflow}, egress)
+    performer = DirectPerformer({workflow_hash: workflow}, egress=egress)
     handlers = Handlers(performer, config.handler_timeout_s)
     bus = MemoryBus(network.hub)
     mailbox = MemoryMailbox(network.chain) if tasks else None

@@ -1,5 +1,6 @@
 """`hourglass performer serve`, asked as stock Hourglass asks: by a client that knows its bytes and no more."""
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -13,8 +14,10 @@ from typing import Any
 import commands
 import grpc
 import pytest
+from aiohttp import web
 from effort import PATIENCE
 from vectors import load, raw
+from web_server import listening
 
 from agent.performers.grpc import EXECUTE_TASK
 from agent.performers.wire.performer_pb2 import TaskRequest
@@ -26,7 +29,7 @@ SQUARES = """
 import asyncio, json, os
 from hourglass import Workflow
 
-squares = Workflow("squares")
+squares = Workflow("squares", hosts=["127.0.0.1"], secrets=["KEY"])
 
 @squares.task
 async def square(task) -> bytes:
@@ -34,6 +37,9 @@ async def square(task) -> bytes:
         raise ValueError(f"<{os.environ['SOURCE_API_KEY']}>")
     if task.payload == b"return the key":
         return os.environ["SOURCE_API_KEY"].encode()
+    if task.payload.startswith(b"http"):
+        response = await task.http.get(task.payload.decode(), headers={"X-API-Key": task.secret("KEY")})
+        return response.content
     if task.payload.startswith(b"begin"):
         open(task.payload.partition(b" ")[2], "w").close()
         await asyncio.sleep(3)
@@ -46,6 +52,10 @@ PATIENCE_S = 20 * PATIENCE
 @pytest.fixture
 def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
     (tmp_path / "squares.py").write_text(SQUARES)
+    (tmp_path / "key").write_text("key-5d1c07e9")
+    (tmp_path / "egress.yaml").write_text(
+        "{private_hosts: [127.0.0.1], secrets: {KEY: {file: key, hosts: [127.0.0.1]}}}"
+    )
     process = subprocess.Popen(
         [
             sys.executable,
@@ -56,6 +66,8 @@ def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
             "squares.py",
             "--listen",
             "127.0.0.1:0",
+            "--egress",
+            "egress.yaml",
         ],
         cwd=tmp_path,
         stdout=subprocess.PIPE,
@@ -143,3 +155,12 @@ def test_a_secret_of_its_environment_is_neither_quoted_nor_returned(
         with pytest.raises(grpc.RpcError) as refused:
             ask(served[0], EXECUTE_TASK, request)
         assert expected in str(refused.value.details())
+
+
+async def test_handlers_use_the_egress_policy(served: tuple[int, subprocess.Popen[str]]) -> None:
+    async def check_key(request: web.Request) -> web.Response:
+        return web.Response(text=f"key matches: {request.headers['X-API-Key'] == 'key-5d1c07e9'}")
+
+    async with listening(web.get("/", check_key)) as url:
+        request = TaskRequest(task_id=bytes(32), payload=url.encode()).SerializeToString()
+        assert b"key matches: True" in await asyncio.to_thread(ask, served[0], EXECUTE_TASK, request)

@@ -95,7 +95,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     async with AsyncExitStack() as stack:
         world = World(tmp_path / "key", stack)
         world.file.write_text(VALUE + "\n")
-        world.port = (await stack.enter_async_context(RawTestServer(world.handle))).port
+        world.port = (await stack.enter_async_context(RawTestServer(world.handle))).port or 0
         yield world
 
 
@@ -186,7 +186,7 @@ async def test_credentials_do_not_follow_a_redirect_to_another_host(world: World
     ],
 )
 async def test_invalid_message_is_refused(world: World, changes: dict[int, Any]) -> None:
-    valid = ["GET", world.url(), [], b"", None, None]
+    valid: list[Any] = ["GET", world.url(), [], b"", None, None]
     message = [changes.get(index, item) for index, item in enumerate(valid)]
     reply = await Egress(HOSTS, [], world.gateway()).serve(message, inf)
     assert reply["reason"] == Reason.HTTP_REQUEST_INVALID.code

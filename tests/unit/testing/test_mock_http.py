@@ -3,6 +3,7 @@
 import pickle
 import subprocess
 import sys
+from typing import Any
 
 import httpx
 import pytest
@@ -44,8 +45,9 @@ async def test_mock_receives_the_secret(http: httpx.MockTransport) -> None:
         ("https://api.test/", {"http": None}, Reason.NO_HTTP),
     ],
 )
-async def test_mock_refuses_what_an_agent_refuses(url: str, options: dict[str, None], reason: Reason) -> None:
-    ctx = context_for(fetch, url.encode(), **{"http": echo_in_reverse, "secrets": IN_QUERY, **options})
+async def test_mock_refuses_what_an_agent_refuses(url: str, options: dict[str, Any], reason: Reason) -> None:
+    options = {"http": echo_in_reverse, "secrets": IN_QUERY, **options}
+    ctx = context_for(fetch, url.encode(), **options)
     with pytest.raises(HttpRefusedError) as raised:
         await fetch.handler(ctx)
     assert raised.value.reason is reason
