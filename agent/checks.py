@@ -12,6 +12,7 @@ operation.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from agent.releases.port import ReleaseId
 from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.digests import (
     SignedObservation,
@@ -129,6 +130,8 @@ class ChainSnapshot:
     speculation_since: ChainTime | None = None
     """The earliest time at which this started attempt may have been signed speculatively. Read only for an operator
     that has committed to the judge."""
+    release: ReleaseId | None = None
+    """The only code that may serve the phase, if the on-chain definition names a release."""
 
     @property
     def is_speculative(self) -> bool:

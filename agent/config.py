@@ -141,6 +141,12 @@ class AgentConfig(StrictModel):
         return self
 
     @model_validator(mode="after")
+    def _require_releases_contract(self) -> "AgentConfig":
+        if self.releases is not None and self.chain.releases is None:
+            raise ValueError("releases needs chain.releases, the address of the Releases contract")
+        return self
+
+    @model_validator(mode="after")
     def _check_watched_chains(self) -> "AgentConfig":
         check_watched(self.chain, self.chains)
         return self

@@ -9,6 +9,8 @@ from agent.checks import ChainSnapshot
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
+from agent.releases.port import NoReleases, Releases
+from agent.releases.reporting import release_metadata
 from agent.stream_values import count_after, decode_stream_observations, encode_stream_observation
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
@@ -86,6 +88,15 @@ class Handlers:
     timeout_s: float
     files: CodeFiles = field(default_factory=CodeFiles)
     """Tracks the source files from which the handlers were loaded."""
+    releases: Releases = field(default_factory=NoReleases)
+
+    def bus_metadata(self) -> dict[str, str]:
+        """Return the metadata that the agent advertises: the local definitions, and the states of releases."""
+        return release_metadata(self.releases) | self.files.bus_metadata()
+
+    def _performer_for(self, snapshot: ChainSnapshot) -> Performer:
+        """Return the release that the on-chain definition names, or else the operator's own code."""
+        return self.performer if snapshot.release is None else self.releases.performer(snapshot.release)
 
     async def run(self, code: Invocation) -> bytes:
         """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
@@ -105,7 +116,9 @@ class Handlers:
             snapshot.phase
         )
         hint = " Set `large_observations=True` on the phase to raise it." if can_opt_in else ""
-        value = _require_max_size(await self.performer.perform(work, timeout_s), max_bytes, hint)
+        value = _require_max_size(
+            await self._performer_for(snapshot).perform(work, timeout_s), max_bytes, hint
+        )
         require_no_secret(value, work.public_inputs)
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
@@ -116,17 +129,21 @@ class Handlers:
 
     async def watch(self, code: Invocation) -> list[bytes] | None:
         """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None without one."""
-        return await self.performer.watch(
+        return await self._performer_for(code.snapshot).watch(
             code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
         )
 
     def look_every_s(self, request: PhaseRequest, snapshot: ChainSnapshot) -> int | None:
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
-        return self.performer.poll_interval_s(snapshot.view.definition_hash, request.slot.phase_index)
+        try:
+            performer = self._performer_for(snapshot)
+        except HandlerError:
+            return None
+        return performer.poll_interval_s(snapshot.view.definition_hash, request.slot.phase_index)
 
     async def condition(self, code: Invocation) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        return await self.performer.condition(
+        return await self._performer_for(code.snapshot).condition(
             code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
         )
 
@@ -137,7 +154,9 @@ class Handlers:
         for start in range(0, len(events), EVENT_BATCH_SIZE):
             batch = events[start : start + EVENT_BATCH_SIZE]
             work = code.to_performer_call(self._watch_timeout_s)
-            accepted = await self.performer.first_accepted(work, filtered.place, batch, self._watch_timeout_s)
+            accepted = await self._performer_for(code.snapshot).first_accepted(
+                work, filtered.place, batch, self._watch_timeout_s
+            )
             if accepted is not None:
                 return start + accepted
         return None
@@ -160,7 +179,7 @@ class Handlers:
                 (TickValue(False, stream_value.value).encode(), weight) for stream_value, weight in streamed
             ]
         reduction = Reduction(view.definition_hash, proposal.slot.phase_index, snapshot.phase, observations)
-        value = await self.performer.reduce(reduction, REDUCE_TIMEOUT_S)
+        value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
         require_no_secret(value, (observation for observation, _ in observations))
         if tick == 0:
             return _require_max_size(value, MAX_RESULT_BYTES)

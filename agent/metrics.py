@@ -6,6 +6,7 @@ from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
+from agent.releases.port import Releases
 from agent.self_check.membership import SetMembership
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
@@ -53,7 +54,27 @@ SET_MEMBERSHIP = Metric(
     "1 if the operator and its key are in the operator set's latest table, otherwise 0.",
     ("operator_set",),
 )
-METRICS = (*COMMON.all, MESSAGES, RESPONSES, REFUSALS, STEPS, DUTIES, IN_FLIGHT, SET_MEMBERSHIP)
+RELEASES = Metric(
+    "hourglass_agent_releases",
+    MetricType.GAUGE,
+    "Announced releases of each accepted creator, by state. States without a release are omitted.",
+    ("creator", "state"),
+)
+RELEASE_PROCESSES = Metric(
+    "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
+)
+METRICS = (
+    *COMMON.all,
+    MESSAGES,
+    RESPONSES,
+    REFUSALS,
+    STEPS,
+    DUTIES,
+    IN_FLIGHT,
+    SET_MEMBERSHIP,
+    RELEASES,
+    RELEASE_PROCESSES,
+)
 
 KINDS: Mapping[type[Message], str] = {
     PhaseRequest: "request",
@@ -94,6 +115,11 @@ class MetricSources(Protocol):
         """The operator's membership status in each of its operator sets."""
         ...
 
+    @property
+    def releases(self) -> Releases:
+        """The releases of the accepted creators."""
+        ...
+
 
 class AgentMetrics:
     """One agent's message counters and step durations."""
@@ -127,3 +153,11 @@ class AgentMetrics:
         yield SET_MEMBERSHIP.with_samples(
             {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
         )
+        states = node.releases.states().items()
+        yield RELEASES.with_samples(
+            Counter(
+                (str(creator), state.status.value) for creator, known in states for state in known.values()
+            )
+        )
+        processes = node.releases.process_counts().items()
+        yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})

@@ -28,6 +28,8 @@ from agent.expired_requests import is_expired
 from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
+from agent.releases.port import Releases
+from agent.releases.reporting import ReleaseRow, release_rows
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
 from agent.self_check.other_agents import DuplicateAgentDetector
@@ -147,6 +149,8 @@ class AgentStatus(TypedDict):
     """For each operator set, `counts` if the operator's signature counts in the latest operator table, otherwise a
     reason code. Sets that have not been checked yet are omitted.
     """
+    releases: list[ReleaseRow]
+    """The announced releases of the accepted creators, each creator's latest first."""
 
 
 @dataclass(slots=True)
@@ -222,7 +226,7 @@ class AgentNode:
             agent_consumer(self.identity.operator),
             requests_filter(configured_operator_sets(config)),
         )
-        return PHASES.name, durable, subjects, self.connections.handlers.files.bus_metadata
+        return PHASES.name, durable, subjects, self.connections.handlers.bus_metadata
 
     async def _receive_all(self, deliveries: AsyncIterator[Delivery]) -> None:
         async for delivery in deliveries:
@@ -363,7 +367,13 @@ class AgentNode:
             "refused": {reason.code: count for reason, count in self.refusal_counts.items()},
             "changed_files": list(self.connections.handlers.files.changed),
             "operator_sets": self.membership.status(),
+            "releases": release_rows(self.releases),
         }
+
+    @property
+    def releases(self) -> Releases:
+        """The releases of the accepted creators."""
+        return self.connections.handlers.releases
 
     @property
     def refusal_counts(self) -> Mapping[Reason, int]:

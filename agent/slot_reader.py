@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot, check_tick
+from agent.releases.port import ReleaseId
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
@@ -17,6 +18,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash, Tick
+from hourglass.workflow.release import release_of
 from hourglass.workflow.tick_clock import TickClock
 
 MAX_EXECUTIONS = 1_024
@@ -159,7 +161,10 @@ class SlotReader:
         phase = workflow.definition.phases[slot.phase_index]
         if phase.options.trigger_mode is TriggerMode.SOURCE:
             view = replace(view, started_block=self._trigger_block(slot, view))
-        return ChainSnapshot(view, table, phase)
+        digest = release_of(workflow.definition)
+        return ChainSnapshot(
+            view, table, phase, release=None if digest is None else ReleaseId(workflow.creator, digest)
+        )
 
     def _trigger_block(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
         """Return the earliest block at which this node saw the trigger. The contract stores only the attempt's start

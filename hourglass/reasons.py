@@ -1352,6 +1352,60 @@ class Reason(Enum):
         "Their download size, unpacked size or file count exceeds the operator's limit.",
         "Use fewer or smaller dependencies.",
     )
+    CREATOR_NOT_ACCEPTED = (
+        "creator_not_accepted", Fault.OPERATOR,
+        "This agent does not accept releases of the workflow's creator.",
+        "The workflow names a release, and its creator is not in the agent's `releases.creators`.",
+        "To run this creator's code, add the address to `releases.creators` (docs/operators/releases.md).",
+    )
+    RELEASE_UNANNOUNCED = (
+        "release_unannounced", Fault.AUTHOR,
+        "The workflow's creator has not announced its release.",
+        "The release was withdrawn, another account announced it, or the agent has not polled the contract since.",
+        "If this persists, run `hourglass release publish` with the account that registered the workflow.",
+    )
+    RELEASE_DELAYED = (
+        "release_delayed", Fault.AUTHOR,
+        "The operator's review delay for the release has not ended.",
+        "The workflow was registered before this operator's `delay_s` had passed, or its bundle was unavailable.",
+        "Wait, or ask the operator to run `hourglass agent approve`. Register a release only when a quorum is ready.",
+    )
+    RELEASE_UNAPPROVED = (
+        "release_unapproved", Fault.OPERATOR,
+        "The release is waiting for the operator's approval.",
+        "The operator approves each of this creator's releases manually.",
+        "Run `hourglass agent review DIGEST`, then `hourglass agent approve` or `hourglass agent reject`.",
+    )
+    RELEASE_REJECTED = (
+        "release_rejected", Fault.AUTHOR,
+        "The operator has rejected the release.",
+        "The operator ran `hourglass agent reject`, or the agent cannot read the operator's decision.",
+        "Ask the operator for the reason, and publish another release or roll back.",
+    )
+    RELEASE_STARTING = (
+        "release_starting", Fault.NOBODY,
+        "The release is being installed or started.",
+        "The release is new or was evicted, or the agent has just started.",
+        "Nothing to do: the aggregator resends the request.",
+    )
+    RELEASE_BUSY = (
+        "release_busy", Fault.OPERATOR,
+        "The creator's releases are at their concurrency limit.",
+        "More calls or releases are running than the operator's `max_calls` or `max_processes` allows.",
+        "The aggregator resends the request. If phases time out, raise the limit for this creator.",
+    )
+    RELEASE_MISMATCH = (
+        "release_mismatch", Fault.AUTHOR,
+        "The release does not compile to the registered definition.",
+        "The definition was written by hand, or the code builds another definition in the operator's sandbox.",
+        "Register with `hourglass release publish`. A definition must not depend on the machine or its environment.",
+    )
+    RELEASE_STORAGE_FAILED = (
+        "release_storage_failed", Fault.OPERATOR,
+        "The release cannot be stored.",
+        "`releases.directory` is full or not writable, or the release exceeds the creator's `disk_mib`.",
+        "Free disk space, or raise `disk_mib`. The agent retries by itself.",
+    )
 
     # ── Definitions, configuration, keys, commands ────────────────────────────────────────────────
     INVALID_DEFINITION = (

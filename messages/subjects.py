@@ -204,6 +204,8 @@ not set it.
 """
 ANY_DEFINITION = "*"
 """The wildcard definition, used by agents with a gRPC performer, which accepts every workflow."""
+NO_DEFINITION = "none"
+"""The list of an agent that runs only releases, whose states `messages.releases` encodes."""
 
 
 def serving_metadata(definitions: Iterable[bytes], takes_anything: bool = False) -> dict[str, str]:

@@ -2,6 +2,10 @@
 
 from pydantic import Field, field_validator
 
+from agent.egress.config import EgressConfig
+from agent.sandbox.config import SandboxLimits
+from hourglass.errors import ConfigError
+from hourglass.runtime.address_guard import parse_private_host
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home
 
 MAX_CREATORS = 256
@@ -16,21 +20,45 @@ class CreatorConfig(StrictModel):
     """Accept each release automatically this long after its announcement, unless you reject it first. If unset, each
     release needs `hourglass agent releases approve`.
     """
+    egress: EgressConfig = EgressConfig()
+    """The secrets, private hosts and limits for the releases' `ctx.http` requests."""
+    environment: dict[str, str] = Field(default={})
+    """Environment variables for the creator's code, which can publish them. Put secrets in `egress.secrets`."""
+    private_mirrors: tuple[str, ...] = ()
+    """Mirror hosts that may have private addresses and may use plain HTTP, each as `host` or `host:port`."""
+    limits: SandboxLimits = SandboxLimits()
+    """The memory, CPU and threads that the creator's processes share."""
     max_releases: int = Field(default=20, ge=2, le=1_000)
-    """Maximum number of releases kept on disk. The least recently used one is deleted, and fetched again on demand."""
+    """Maximum number of installed releases. The least recently used one is deleted, and installed again on demand."""
     disk_mib: int = Field(default=2_048, ge=1)
     """Maximum disk space for the creator's releases and their dependencies, in MiB."""
-    max_processes: int = Field(default=4, ge=1)
-    """Maximum number of the creator's releases that run at the same time. Each runs in one process."""
+    max_processes: int = Field(default=8, ge=1)
+    """Maximum number of releases that serve calls at the same time, each in one process. Up to two more processes run
+    briefly to check that a new release loads.
+    """
+    max_calls: int = Field(default=128, ge=1, le=1_024)
+    """Maximum number of concurrent calls to the creator's code. The agent handles 1,024 messages at a time in total."""
+
+    @field_validator("private_mirrors")
+    @classmethod
+    def _check_mirrors(cls, hosts: tuple[str, ...]) -> tuple[str, ...]:
+        try:
+            for host in hosts:
+                parse_private_host(host)
+        except ConfigError:
+            raise ValueError(
+                "write each host as HOST or HOST:PORT, without a scheme, path or wildcard"
+            ) from None
+        return hosts
 
 
 class ReleasesConfig(StrictModel):
-    """Published code that the agent fetches and runs in a sandbox."""
+    """Published code that the agent fetches and runs in a sandbox. Only a change of `directory` needs a restart."""
 
     directory: FilePath
     """Folder for installed releases and for your approvals and rejections. Only one agent may use it."""
     creators: tuple[CreatorConfig, ...] = Field(default=(), max_length=MAX_CREATORS)
-    """The accepted creators. The agent applies changes to this list without a restart."""
+    """The accepted creators."""
     index: str | None = None
     """The source of dependencies: the URL of a Python package index (Simple Repository API), or a folder of wheels. If
     unset, only releases without dependencies can be installed.

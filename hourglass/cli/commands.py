@@ -74,7 +74,9 @@ SECTIONS = {
         ),
     },
     "Node operators": {
-        "agent": CommandEntry("hourglass.cli.nodes.agent:app", "Run an operator's agent."),
+        "agent": CommandEntry(
+            "hourglass.cli.nodes.agent:app", "Run an operator's agent, and review the releases it runs."
+        ),
         "aggregator": CommandEntry(
             "hourglass.cli.nodes.aggregator:app", "Run an aggregator, and rotate its account."
         ),

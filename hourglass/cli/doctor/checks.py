@@ -31,6 +31,7 @@ from hourglass.cli.doctor.keys import (
 from hourglass.cli.doctor.missing_settings import check_missing_contract_settings
 from hourglass.cli.doctor.operator_sets import check_operator_sets
 from hourglass.cli.doctor.performer import check_performer
+from hourglass.cli.doctor.releases import check_releases
 from hourglass.cli.doctor.resources import (
     NodeResources,
     OpenedResource,
@@ -88,6 +89,7 @@ CHECKS = (
     Check("bus permissions", NETWORK_NODES, check_bus_permissions, CheckStatus.FAILS),
     Check("sandbox", AGENT, check_sandbox, CheckStatus.FAILS),
     Check("workflows", AGENT, check_workflows, CheckStatus.STOPS),
+    Check("releases", AGENT, check_releases, CheckStatus.STOPS),
     Check("performer", AGENT, check_performer, CheckStatus.FAILS),
     Check(RUNNING_CHECK_NAME, NETWORK_NODES, check_running_node, CheckStatus.FAILS),
     Check("listed", AGGREGATOR, check_aggregator_allowlisted, CheckStatus.FAILS),

@@ -12,17 +12,21 @@ from agent.node import run as run_agent
 from agent.node_io import Connections
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
+from agent.releases.opening import follow_releases
 from agent.remote_deliveries import WatchedChains
 from agent.self_check.watch import run_self_checks
 from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
+from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
+from hourglass.cli.nodes import agent_releases
 from hourglass.cli.nodes.node_start import prepare_node
+from hourglass.cli.nodes.release_settings import SettingsFile
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
@@ -44,6 +48,15 @@ def run(config: ConfigFile = None) -> None:
     run_node(_run(config, stop), stop)
 
 
+for command in (
+    agent_releases.releases,
+    agent_releases.review,
+    agent_releases.approve,
+    agent_releases.reject,
+):
+    app.command()(command)
+
+
 async def _run(path: Path | None, stop: ShutdownRequest) -> None:
     config = prepare_node(path, AgentConfig)
     files = CodeFiles(config.reload)
@@ -54,7 +67,6 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         NatsBus.connect(config.bus) as bus,
         AsyncExitStack() as stack,
     ):
-        handlers = Handlers(performer, config.handler_timeout_s, files)
         await chain.require_table_source()
         mailbox = await open_mailbox(chain, config.chain)
         # Open these contracts at startup, so that a wrong address fails now and not when a phase first needs a
@@ -74,6 +86,11 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             print_ready(node.port)
             node.group.create_task(run_self_checks(chain, config, node))
 
+        changed_settings = SettingsFile(path, config.releases).changed_releases
+        releases = await stack.enter_async_context(
+            follow_releases(config, chain, NatsStore(bus), path, changed_settings)
+        )
+        handlers = Handlers(performer, config.handler_timeout_s, files, releases)
         watched = WatchedChains(deliveries, remotes)
         connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators)
         await run_agent(config, connections, ready, stop.requested)

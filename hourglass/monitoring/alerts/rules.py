@@ -90,6 +90,24 @@ RULES = (
         "compares the table with the registration. After a new registration, wait for the next table.",
     ),
     Rule(
+        "HourglassReleaseWaits",
+        MetricSeries("hourglass_agent_releases", {"state": "waiting_for_delay|waiting_for_approval"}) > 0,
+        0,
+        AlertSeverity.WARNING,
+        "{{ $value }} releases of {{ $labels.creator }} await review on {{ $labels.instance }}.",
+        "`hourglass agent releases` lists them with their new permissions. Review each with `hourglass agent "
+        "review`, then approve or reject it. With a delay, a release that you do not reject is accepted.",
+    ),
+    Rule(
+        "HourglassReleaseFails",
+        MetricSeries("hourglass_agent_releases", {"state": "failed|missing_secret"}) > 0,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $value }} accepted releases of {{ $labels.creator }} cannot run on {{ $labels.instance }}.",
+        "`hourglass doctor` shows the cause, such as a missing secret or wheel. If only the creator can fix a "
+        "release, reject it to end this alert.",
+    ),
+    Rule(
         "HourglassThresholdAtRisk",
         (STAKE < 0.05 + THRESHOLD) & (STAKE < 1),
         5 * MINUTE_S,

@@ -1,0 +1,501 @@
+"""Follows one creator's announcements, and installs, starts and stops that creator's releases.
+
+Creators share no task, queue or limit, so one cannot delay another. Two loops run per creator: one reads the chain, and
+one applies the policy, so that a rejection takes effect while the RPC endpoint is down. Each release has at most one
+`Job`, which downloads it, installs it and then owns its process.
+"""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import Protocol
+
+import structlog
+
+from agent.performers.port import Performer
+from agent.releases import policy
+from agent.releases.config import CreatorConfig, ReleasesConfig
+from agent.releases.folder import CreatorFolder
+from agent.releases.installer import Installation, Installer
+from agent.releases.policy import Decision, Record
+from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement, Announcements
+from hourglass.errors import HandlerError, HourglassError
+from hourglass.reasons import Reason
+from hourglass.secrets.redaction import truncate, without_secrets
+from hourglass.workflow.identifiers import Address
+from messages.releases import ReleaseState, ReleaseStatus
+
+MAX_BACKGROUND_JOBS = 2
+"""Releases per creator that are downloaded or checked at the same time, apart from those that a phase waits for."""
+START_WAIT_S = 10.0
+"""How long after a job's start its calls wait for the process. Later calls are refused at once, and resent."""
+MAX_RECORDS = 2 * MAX_ANNOUNCEMENTS
+"""Records of withdrawn releases are kept for a while, because a lagging endpoint can hide an announcement."""
+MAX_FAILURE_LENGTH = 1_000
+USE_RESOLUTION_S = 600
+"""The resolution of `Record.used_at`, which spares the disk a write for every call."""
+REFUSALS = {
+    ReleaseStatus.REJECTED: Reason.RELEASE_REJECTED,
+    ReleaseStatus.WAITING_FOR_DELAY: Reason.RELEASE_DELAYED,
+    ReleaseStatus.WAITING_FOR_APPROVAL: Reason.RELEASE_UNAPPROVED,
+    ReleaseStatus.MISSING_SECRET: Reason.SECRET_MISSING,
+}
+
+log = structlog.get_logger(__name__)
+
+
+class LoadedCode(Performer, Protocol):
+    """A release's running process."""
+
+    @property
+    def definition_hashes(self) -> frozenset[bytes]:
+        """The definitions to which the release's workflows compile."""
+        ...
+
+
+class Runtime(Protocol):
+    """Network access and processes under one creator's settings."""
+
+    async def download(self, announcement: Announcement) -> bytes:
+        """Return the announced bundle. Raises HourglassError."""
+        ...
+
+    def missing_secrets(self, hosts: tuple[str, ...], secrets: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the declared secrets that the operator does not supply for these hosts."""
+        ...
+
+    def start(self, installation: Installation) -> AbstractAsyncContextManager[LoadedCode]:
+        """Load the release in a confined process. Raises HourglassError."""
+        ...
+
+    async def close(self) -> None:
+        """Close all connections."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """The connections that all creators use."""
+
+    announcements: Announcements
+    head_time: Callable[[], Awaitable[int]]
+    """Returns the head block's timestamp. Raises ChainError."""
+    runtime: Callable[[CreatorConfig], Runtime]
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """The task that prepares one release and then owns its process."""
+
+    digest: bytes
+    runs_code: bool
+    """False if the release is only downloaded, for the operator's review."""
+    started_at: float
+    task: asyncio.Task[None] = field(init=False)
+    is_background: bool = True
+    """True while the job does not count towards `max_processes`."""
+    is_outdated: bool = False
+    """True if the process has earlier settings. It finishes its calls and gets no new ones."""
+    code: LoadedCode | None = None
+    settled: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the code has loaded or the job has ended."""
+    calls: int = 0
+    last_call: float | None = None
+
+    @property
+    def is_active(self) -> bool:
+        """True unless the job is ending."""
+        return not (self.is_outdated or self.task.done() or self.task.cancelling())
+
+    def stop(self) -> None:
+        """End the job and its process. A second cancellation would interrupt the cleanup."""
+        if not self.task.cancelling():
+            self.task.cancel()
+
+
+class CreatorReleases:
+    """One accepted creator's releases. Must be used only from the event loop."""
+
+    def __init__(
+        self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: Runtime
+    ) -> None:
+        self.address = Address.parse(config.address)
+        self.config, self._shared, self._sources, self._runtime = config, shared, sources, runtime
+        self._retired: list[Runtime] = []
+        """Runtimes with earlier settings, which are closed once their jobs have ended."""
+        self._installer = Installer(CreatorFolder(shared.directory, self.address))
+        self._log = log.bind(creator=config.address)
+        self._tasks = asyncio.TaskGroup()
+        self._wake = asyncio.Event()
+        self._announced: dict[bytes, Announcement] = {}
+        """The current announcements, latest first."""
+        self._read_at: float | None = None
+        self._now = 0
+        self._records: dict[bytes, Record] = {}
+        self._saved: dict[bytes, Record] = {}
+        self._decisions: dict[bytes, Decision | None] = {}
+        self._missing_secrets: dict[bytes, tuple[str, ...]] = {}
+        self._jobs: list[Job] = []
+        self._retries: dict[bytes, tuple[int, float]] = {}
+        """The number of consecutive failures, and the loop time of the next attempt."""
+        self._unchecked: set[bytes] = set()
+        """Releases that loaded earlier, for example before a restart, and are loaded again to confirm it."""
+        self._logged: dict[bytes, ReleaseStatus] = {}
+        self._problems: dict[str, str] = {}
+
+    async def run(self) -> None:
+        """Follow the creator until cancelled, then stop all of the creator's processes."""
+        try:
+            await self._installer.scan()
+            self._saved = await self._installer.in_thread(self._installer.folder.read_records)
+            self._records = dict(self._saved)
+            async with self._tasks:
+                self._tasks.create_task(self._follow_chain())
+                self._tasks.create_task(self._follow_policy())
+        finally:
+            self._installer.close()
+            await self._close_retired()
+            await self._runtime.close()
+
+    async def _close_retired(self) -> None:
+        while self._retired:
+            await self._retired.pop().close()
+
+    def configure(self, config: CreatorConfig, shared: ReleasesConfig, runtime: Runtime | None) -> None:
+        """Apply changed settings. With a new runtime, running processes finish their calls and are replaced."""
+        if runtime is not None:
+            self._retired.append(self._runtime)
+            self._runtime = runtime
+            for job in self._jobs:
+                job.is_outdated = True
+        self.config, self._shared = config, shared
+        self._retries.clear()
+        self._wake.set()
+
+    def states(self) -> dict[bytes, ReleaseState]:
+        """Return the state of each announced release, latest first."""
+        return {digest: self._state(digest) for digest in self._announced}
+
+    @property
+    def process_count(self) -> int:
+        """The number of processes that have loaded a release."""
+        return sum(job.code is not None for job in self._jobs)
+
+    def running_code(self, digest: bytes) -> LoadedCode | None:
+        """Return the release's process if it is running."""
+        job = self._active_job(digest)
+        return None if job is None else job.code
+
+    # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
+
+    @asynccontextmanager
+    async def serving(self, digest: bytes, timeout_s: float) -> AsyncIterator[LoadedCode]:
+        """Yield the release's process for one call, and start it if necessary. Raises HandlerError."""
+        self._require_servable(digest)
+        if sum(job.calls for job in self._jobs) >= self.config.max_calls:
+            raise HandlerError(Reason.RELEASE_BUSY, f"{self.config.max_calls} calls are running (max_calls).")
+        job = self._job_for_call(digest)
+        clock = asyncio.get_running_loop().time
+        job.calls += 1
+        try:
+            if job.code is None:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(min(clock() + timeout_s, job.started_at + START_WAIT_S)):
+                        await job.settled.wait()
+                self._require_servable(digest)
+            if job.code is None:
+                raise HandlerError(Reason.RELEASE_STARTING, f"The release is 0x{digest.hex()}.")
+            yield job.code
+        finally:
+            job.calls -= 1
+            job.last_call = clock()
+        # A rejection during the call must also stop its result from being signed.
+        self._require_servable(digest)
+
+    def _require_servable(self, digest: bytes) -> None:
+        subject = f"Release 0x{digest.hex()} of {self.address}"
+        if digest not in self._announced:
+            reason = Reason.RELEASE_STARTING if self._read_at is None else Reason.RELEASE_UNANNOUNCED
+            raise HandlerError(reason, f"{subject}.")
+        state = self._state(digest)
+        if state.status in REFUSALS:
+            remaining = "" if state.until is None else f"{state.until - self._now} s remain"
+            raise HandlerError(
+                REFUSALS[state.status], ": ".join(filter(None, (subject, remaining, state.detail))) + "."
+            )
+        if (failure := self._records[digest].failure) is not None:
+            raise HandlerError(*failure)
+
+    def _job_for_call(self, digest: bytes) -> Job:
+        job = self._active_job(digest)
+        if (job is None and self._is_preparing(digest)) or (job is not None and not job.runs_code):
+            raise HandlerError(Reason.RELEASE_STARTING, f"The release is 0x{digest.hex()}.")
+        if job is None or job.is_background:
+            self._make_room()
+            job = job or self._start_job(digest, runs_code=True)
+            job.is_background = False
+        if (now := int(time.time())) >= self._records[digest].used_at + USE_RESOLUTION_S:
+            self._update(digest, used_at=now)
+        return job
+
+    def _make_room(self) -> None:
+        """Stop the least recently used idle process if the creator is at `max_processes`."""
+        counted = self._counted_jobs()
+        if len(counted) < self.config.max_processes:
+            return
+        idle = [job for job in counted if job.code is not None and not job.calls]
+        if not idle:
+            raise HandlerError(Reason.RELEASE_BUSY, f"{len(counted)} releases are running (max_processes).")
+        min(idle, key=lambda job: job.last_call or 0.0).stop()
+
+    def _counted_jobs(self) -> list[Job]:
+        return [job for job in self._jobs if not job.is_background and not job.task.cancelling()]
+
+    def _active_job(self, digest: bytes) -> Job | None:
+        return next((job for job in self._jobs if job.digest == digest and job.is_active), None)
+
+    def _is_preparing(self, digest: bytes) -> bool:
+        """Return True if a job, possibly one that is ending, may be writing the release's files."""
+        return any(job.digest == digest and not job.settled.is_set() for job in self._jobs)
+
+    # ── The chain ─────────────────────────────────────────────────────────────────────────────────────
+
+    async def _follow_chain(self) -> None:
+        while True:
+            async with self._reporting("cannot read a creator's announcements"):
+                await self._read_announcements()
+            await asyncio.sleep(self._shared.poll_interval_s)
+
+    async def _read_announcements(self) -> None:
+        clock = asyncio.get_running_loop().time
+        read_at = clock()
+        listed = await self._sources.announcements.announcements(self.address)
+        announced = {announcement.digest: announcement for announcement in reversed(listed)}
+        is_delaying = any(state.status is ReleaseStatus.WAITING_FOR_DELAY for state in self.states().values())
+        if announced != self._announced or is_delaying:
+            now = await self._sources.head_time()
+            # Read before a release becomes known, so that it cannot run before its rejection is noticed.
+            await self._read_decisions(announced)
+            absent_s = None if self._read_at is None else clock() - self._read_at
+            for digest, announcement in announced.items():
+                self._records[digest] = policy.observe(
+                    self._records.get(digest), announcement.announced_at, now, absent_s, self.config.delay_s
+                )
+                if announcement != self._announced.get(digest):
+                    self._retries.pop(digest, None)
+            if self._read_at is None:
+                latest = {announcement.project: announcement.digest for announcement in listed}
+                self._unchecked = set(latest.values())
+            self._announced, self._now = announced, now
+            self._read_secrets()
+            self._forget_withdrawn()
+            self._wake.set()
+        self._read_at = read_at
+
+    def _forget_withdrawn(self) -> None:
+        needed = {*self._announced, *(job.digest for job in self._jobs)}
+        withdrawn = sorted(
+            self._records.keys() - needed, key=lambda digest: self._records[digest].announced_at
+        )
+        for digest in withdrawn[: max(len(self._records) - MAX_RECORDS, 0)]:
+            del self._records[digest]
+            self._retries.pop(digest, None)
+            self._decisions.pop(digest, None)
+
+    # ── The policy ────────────────────────────────────────────────────────────────────────────────────
+
+    async def _follow_policy(self) -> None:
+        while True:
+            self._wake.clear()
+            async with self._reporting("cannot apply the policy for a creator's releases"):
+                await self._read_decisions(self._announced)
+                self._stop_jobs()
+                self._read_secrets()
+                self._start_background_jobs()
+                self._log_changes()
+                if not any(job.is_outdated for job in self._jobs):
+                    await self._close_retired()
+                await self._tidy_folder()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._shared.poll_interval_s):
+                    await self._wake.wait()
+
+    async def _read_decisions(self, digests: Collection[bytes]) -> None:
+        read = self._installer.folder.read_decision
+        decisions = await self._installer.in_thread(lambda: {digest: read(digest) for digest in digests})
+        self._decisions.update(decisions)
+
+    def _read_secrets(self) -> None:
+        declared = {
+            digest: (self._records[digest].hosts, self._records[digest].secrets) for digest in self._announced
+        }
+        missing = {
+            (hosts, secrets): self._runtime.missing_secrets(hosts, secrets) if secrets else ()
+            for hosts, secrets in set(declared.values())
+        }
+        self._missing_secrets = {digest: missing[names] for digest, names in declared.items()}
+
+    def _hold(self, digest: bytes) -> ReleaseState | None:
+        return policy.hold(self._records[digest], self._decisions[digest], self.config.delay_s, self._now)
+
+    def _state(self, digest: bytes) -> ReleaseState:
+        return self._hold(digest) or policy.accepted_state(
+            self._records[digest], self._missing_secrets.get(digest, ()), self._is_preparing(digest)
+        )
+
+    def _is_allowed(self, job: Job) -> bool:
+        if job.digest not in self._announced:
+            return False
+        hold = self._hold(job.digest)
+        return hold is None or (not job.runs_code and hold.status is not ReleaseStatus.REJECTED)
+
+    def _stop_jobs(self) -> None:
+        idle_since = asyncio.get_running_loop().time() - self._shared.idle_s
+        for job in self._jobs:
+            is_idle = job.code is not None and (job.last_call or job.started_at) < idle_since
+            if not self._is_allowed(job) or (not job.calls and (is_idle or job.is_outdated)):
+                job.stop()
+
+    def _start_background_jobs(self) -> None:
+        now = asyncio.get_running_loop().time()
+        busy = {job.digest for job in self._jobs}
+        # First attempts go first, so that retries of broken releases cannot hold up a fix.
+        for digest in sorted(self._announced, key=lambda digest: digest in self._retries):
+            if sum(job.is_background for job in self._jobs) >= MAX_BACKGROUND_JOBS:
+                return
+            if digest in busy or self._retries.get(digest, (0, now))[1] > now:
+                continue
+            record, hold = self._records[digest], self._hold(digest)
+            if hold is None:
+                if not record.has_loaded or record.failure is not None or digest in self._unchecked:
+                    self._start_job(digest, runs_code=True)
+            elif record.secrets is None and hold.status is not ReleaseStatus.REJECTED:
+                self._start_job(digest, runs_code=False)
+
+    def _log_changes(self) -> None:
+        states = self.states()
+        for digest, state in states.items():
+            if state.status is not self._logged.get(digest):
+                self._log.info(
+                    "a release changed its state",
+                    project=self._announced[digest].project,
+                    digest=f"0x{digest.hex()}",
+                    state=state.status.value,
+                    detail=state.detail,
+                )
+        self._logged = {digest: state.status for digest, state in states.items()}
+
+    async def _tidy_folder(self) -> None:
+        if self._read_at is None:
+            return
+        used_at = {
+            digest: max(record.used_at, record.announced_at) for digest, record in self._records.items()
+        }
+        await self._installer.evict(self.config, used_at, {job.digest for job in self._jobs})
+        if (records := dict(self._records)) != self._saved:
+            await self._installer.in_thread(self._installer.folder.write_records, records)
+            self._saved = records
+
+    @asynccontextmanager
+    async def _reporting(self, event: str) -> AsyncIterator[None]:
+        """Log an error instead of raising it, once while it persists. One creator must not stop the agent."""
+        try:
+            yield
+        except Exception as error:
+            reason, detail = self._describe(error)
+            if self._problems.get(event) != reason.code:
+                self._log.warning(event, reason=reason.code, detail=detail)
+            self._problems[event] = reason.code
+        else:
+            self._problems.pop(event, None)
+
+    # ── Jobs ──────────────────────────────────────────────────────────────────────────────────────────
+
+    def _start_job(self, digest: bytes, runs_code: bool) -> Job:
+        job = Job(digest, runs_code, asyncio.get_running_loop().time())
+        job.task = self._tasks.create_task(self._run_job(job, self._announced[digest]))
+        # A callback, because a task that is cancelled before its first step never runs its `finally`.
+        job.task.add_done_callback(lambda _: self._end_job(job))
+        self._jobs.append(job)
+        return job
+
+    def _end_job(self, job: Job) -> None:
+        job.code = None
+        job.settled.set()
+        self._jobs.remove(job)
+        self._wake.set()
+
+    async def _run_job(self, job: Job, announcement: Announcement) -> None:
+        try:
+            installation = await self._prepare(job, announcement)
+            if installation is None or not self._is_allowed(job):
+                return
+            async with self._runtime.start(installation) as code:
+                job.code = code
+                self._update(job.digest, has_loaded=True, failure=None)
+                self._retries.pop(job.digest, None)
+                self._unchecked.discard(job.digest)
+                job.settled.set()
+                self._wake.set()
+                if not job.is_background or self._keep_warm(job):
+                    await asyncio.Future()
+                # The process is closing, so a call that arrives now needs a new one.
+                job.code, job.is_outdated = None, True
+        except Exception as error:
+            self._fail(job.digest, *self._describe(error))
+
+    async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
+        """Download the release, and install it if the job may run it."""
+        bundle = await self._installer.bundle(announcement, self._runtime.download)
+        self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest, self._now)
+        self._read_secrets()
+        if not job.runs_code:
+            self._update(job.digest, failure=None)
+            self._retries.pop(job.digest, None)
+        if not job.runs_code or not self._is_allowed(job):
+            return None
+        room = self._installer.room(self.config, {other.digest for other in self._jobs})
+        return await self._installer.install(bundle, self._shared.index, room)
+
+    def _keep_warm(self, job: Job) -> bool:
+        """Keep the latest release's process, which its creator is about to register. Return True if it is kept."""
+        if job.digest != next(iter(self._announced), None):
+            return False
+        for other in self._counted_jobs():
+            if other.last_call is None and not other.calls:
+                other.stop()
+        job.is_background = len(self._counted_jobs()) >= self.config.max_processes
+        return not job.is_background
+
+    def _fail(self, digest: bytes, reason: Reason, detail: str) -> None:
+        failures = self._retries.get(digest, (0, 0.0))[0] + 1
+        retry_s = policy.retry_after_s(reason, failures)
+        self._retries[digest] = failures, asyncio.get_running_loop().time() + retry_s
+        if reason is Reason.SANDBOX_UNAVAILABLE:
+            self._unchecked.update(self._announced)
+        if self._records[digest].failure != (reason, detail):
+            self._log.warning(
+                "a release failed",
+                digest=f"0x{digest.hex()}",
+                reason=reason.code,
+                detail=detail,
+                advice=reason.advice,
+            )
+        self._update(digest, failure=(reason, detail))
+
+    def _update(self, digest: bytes, **changes: object) -> None:
+        self._records[digest] = replace(self._records[digest], **changes)  # type: ignore[arg-type]
+
+    def _describe(self, error: BaseException) -> tuple[Reason, str]:
+        """Return an error's reason and a detail that may be published: without secrets or the operator's paths."""
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        if isinstance(error, HourglassError):
+            detail = error.detail.replace(f"{self._installer.folder.installed}/", "")
+            return error.reason, truncate(without_secrets(detail), MAX_FAILURE_LENGTH)
+        if isinstance(error, OSError):
+            return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."
+        self._log.error("unexpected error while handling a release", exc_info=error)
+        return Reason.CODE_DOES_NOT_LOAD, f"{type(error).__name__} in the agent."

@@ -1,0 +1,207 @@
+"""Keeps one creator's bundles and installations on disk, within the creator's limits. Runs none of their code."""
+
+import asyncio
+import shutil
+import tempfile
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+import structlog
+
+from agent.releases import seal
+from agent.releases.config import CreatorConfig
+from agent.releases.folder import CreatorFolder, write_atomically
+from agent.releases.policy import evictions
+from hourglass.chain.releases import Announcement
+from hourglass.errors import ReleaseError
+from hourglass.reasons import Reason
+from hourglass.releases.bundle import Bundle, open_bundle, unpack
+from hourglass.releases.install import InstallLimits, install_dependencies
+from hourglass.releases.limits import MIB
+from hourglass.releases.manifest import Manifest
+from hourglass.releases.staging import STAGING_PREFIX
+
+T = TypeVar("T")
+Download = Callable[[Announcement], Awaitable[bytes]]
+
+THREADS = 3
+"""Threads per creator. They are separate from the agent's, so that hashing large installations never delays signing."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Installation:
+    """A release whose files are complete and verified."""
+
+    digest: bytes
+    manifest: Manifest
+    folder: Path
+
+    @property
+    def code(self) -> Path:
+        """The folder with the bundle's files."""
+        return self.folder / "code"
+
+    @property
+    def packages(self) -> Path:
+        """The folder with the dependencies."""
+        return self.folder / "packages"
+
+
+class Installer:
+    """Downloads, installs, verifies and evicts. Only one task at a time may work on each release."""
+
+    def __init__(self, folder: CreatorFolder) -> None:
+        self.folder = folder
+        self.installed: dict[bytes, int] = {}
+        """The size of each installation on disk."""
+        self._bundles: dict[bytes, int] = {}
+        self._fingerprints: dict[bytes, bytes] = {}
+        """The fingerprints of the installations whose content was verified since the agent started."""
+        self._wheels = asyncio.Lock()
+        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="releases")
+
+    async def in_thread(self, work: Callable[..., T], *arguments: Any) -> T:
+        """Run blocking work. On cancellation, wait for it, so that it cannot write after a cleanup."""
+        future = asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
+        try:
+            return await asyncio.shield(future)
+        except asyncio.CancelledError:
+            with suppress(Exception):
+                await asyncio.shield(future)
+            raise
+
+    def close(self) -> None:
+        """Release the threads."""
+        self._threads.shutdown(wait=False)
+
+    async def scan(self) -> None:
+        """Find the releases on disk, and delete whatever an interrupted agent left incomplete."""
+        self._bundles, self.installed = await self.in_thread(_scan, self.folder)
+
+    async def bundle(self, announcement: Announcement, download: Download) -> Bundle:
+        """Return the bundle from disk, or download and save it. Raises HourglassError or OSError."""
+        digest = announcement.digest
+        bundle = await self.in_thread(self.folder.read_bundle, digest)
+        if bundle is None:
+            bundle = await self.in_thread(open_bundle, await download(announcement), digest)
+            self._bundles[digest] = len(bundle.data)
+            await self.in_thread(write_atomically, self.folder.bundle_file(digest), bundle.data)
+        return bundle
+
+    async def install(self, bundle: Bundle, index: str | None, max_bytes: int) -> Installation:
+        """Verify the release's installation, and create it if it is missing or corrupt.
+
+        Raises:
+            ReleaseError: A dependency cannot be installed, or a new installation exceeds `max_bytes`.
+            OSError: The folder cannot be written.
+        """
+        digest = bundle.digest
+        installation = Installation(digest, bundle.manifest, self.folder.installed / digest.hex())
+        if digest in self.installed:
+            if await self.in_thread(self._is_intact, installation):
+                return installation
+            log.warning("a release's files have changed; installing it again", digest=f"0x{digest.hex()}")
+            del self.installed[digest]
+        await self.in_thread(shutil.rmtree, installation.folder, True)
+        try:
+            await self.in_thread(unpack, bundle, installation.code)
+            await self._install_packages(installation, index, max_bytes)
+            measured = await self.in_thread(seal.measure, installation.folder)
+            if measured.disk_bytes > max_bytes:
+                raise ReleaseError(
+                    Reason.RELEASE_STORAGE_FAILED,
+                    f"The release needs {measured.disk_bytes:,} bytes, but disk_mib leaves {max_bytes:,}.",
+                )
+            await self.in_thread(seal.write_seal, installation.folder, measured)
+            self._fingerprints[digest] = await self.in_thread(seal.fingerprint, installation.folder)
+        except BaseException:
+            await self.in_thread(shutil.rmtree, installation.folder, True)
+            raise
+        self.installed[digest] = measured.disk_bytes
+        return installation
+
+    def room(self, config: CreatorConfig, in_use: Collection[bytes]) -> int:
+        """Return the bytes that the creator's disk limit leaves next to the releases that cannot be evicted."""
+        used = sum(self.installed.get(digest, 0) + self._bundles.get(digest, 0) for digest in in_use)
+        return max(config.disk_mib * MIB - used, 0)
+
+    async def evict(
+        self, config: CreatorConfig, used_at: Mapping[bytes, int], in_use: Collection[bytes]
+    ) -> None:
+        """Delete the releases that `used_at` lacks, then the least recently used ones beyond the creator's limits.
+
+        Raises OSError.
+        """
+        idle = {*self.installed, *self._bundles}.difference(in_use)
+        forgotten = idle.difference(used_at)
+        uninstall, delete = evictions(
+            sorted(idle, key=lambda digest: used_at.get(digest, 0)),
+            self.installed,
+            self._bundles,
+            config.max_releases,
+            config.disk_mib * MIB,
+        )
+        # Nothing is awaited until the files are out of the way, so no task can start to use them meanwhile.
+        for digest in forgotten.union(delete).intersection(self._bundles):
+            self.folder.bundle_file(digest).unlink(missing_ok=True)
+            del self._bundles[digest]
+        if not (evicted := forgotten.union(uninstall).intersection(self.installed)):
+            return
+        self.folder.installed.mkdir(parents=True, exist_ok=True)
+        trash = Path(tempfile.mkdtemp(prefix=STAGING_PREFIX, dir=self.folder.installed))
+        for digest in evicted:
+            with suppress(FileNotFoundError):
+                (self.folder.installed / digest.hex()).rename(trash / digest.hex())
+            del self.installed[digest]
+            self._fingerprints.pop(digest, None)
+        await self.in_thread(shutil.rmtree, trash, True)
+
+    async def _install_packages(self, installation: Installation, index: str | None, max_bytes: int) -> None:
+        if not installation.manifest.dependencies:
+            installation.packages.mkdir()
+            return
+        limits = InstallLimits()
+        limits = replace(
+            limits,
+            download_bytes=min(limits.download_bytes, max_bytes),
+            unpacked_bytes=min(limits.unpacked_bytes, max_bytes),
+        )
+        async with self._wheels:
+            await install_dependencies(
+                installation.manifest.dependencies, installation.packages, index, limits
+            )
+
+    def _is_intact(self, installation: Installation) -> bool:
+        try:
+            fingerprint = seal.fingerprint(installation.folder)
+            if self._fingerprints.get(installation.digest) != fingerprint:
+                sealed = seal.read_seal(installation.folder)
+                if sealed is None or sealed.content_hash != seal.measure(installation.folder).content_hash:
+                    return False
+        except OSError:
+            return False
+        self._fingerprints[installation.digest] = fingerprint
+        return True
+
+
+def _scan(folder: CreatorFolder) -> tuple[dict[bytes, int], dict[bytes, int]]:
+    bundles, installed = {}, {}
+    for leftover in (*folder.path.glob(f"{STAGING_PREFIX}*"), *folder.bundles.glob(f"{STAGING_PREFIX}*")):
+        with suppress(OSError):
+            leftover.unlink()
+    for file in folder.bundles.glob("*.tar"):
+        with suppress(OSError, ValueError):
+            bundles[bytes.fromhex(file.stem)] = file.stat().st_size
+    for path in folder.installed.glob("*"):
+        if (sealed := seal.read_seal(path)) is None:
+            shutil.rmtree(path, ignore_errors=True)
+        else:
+            with suppress(ValueError):
+                installed[bytes.fromhex(path.name)] = sealed.disk_bytes
+    return bundles, installed

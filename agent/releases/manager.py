@@ -1,0 +1,102 @@
+"""Runs one `CreatorReleases` for each accepted creator, and applies changes to the `releases` setting."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+
+import structlog
+
+from agent.performers.port import Performer
+from agent.releases.config import ReleasesConfig
+from agent.releases.creator import CreatorReleases, Sources
+from agent.releases.folder import locked_directory
+from agent.releases.performer import ReleasePerformer
+from agent.releases.port import NoReleases, ReleaseId
+from hourglass.errors import HourglassError
+from hourglass.workflow.identifiers import Address
+from messages.releases import ReleaseState
+
+ChangedSettings = Callable[[], ReleasesConfig | None]
+"""Returns the setting if its file has changed since the last call, otherwise None. Raises ConfigError."""
+
+log = structlog.get_logger(__name__)
+
+
+class ReleaseManager:
+    """The `Releases` of an agent. Create it with `open`."""
+
+    def __init__(self, config: ReleasesConfig, sources: Sources, tasks: asyncio.TaskGroup) -> None:
+        self._config, self._sources, self._tasks = config, sources, tasks
+        self._creators: dict[Address, CreatorReleases] = {}
+        self._followers: dict[Address, asyncio.Task[None]] = {}
+
+    @classmethod
+    @asynccontextmanager
+    async def open(
+        cls, config: ReleasesConfig, sources: Sources, changed_settings: ChangedSettings = lambda: None
+    ) -> AsyncIterator["ReleaseManager"]:
+        """Follow the accepted creators for the duration of the context. Raises ConfigError for an unusable folder."""
+        with locked_directory(config.directory):
+            async with asyncio.TaskGroup() as tasks:
+                manager = cls(config, sources, tasks)
+                await manager.configure(config)
+                watcher = tasks.create_task(manager._watch_settings(changed_settings))
+                try:
+                    yield manager
+                finally:
+                    for task in (watcher, *manager._followers.values()):
+                        task.cancel()
+
+    def performer(self, release: ReleaseId) -> Performer:
+        """Return the release's performer. Raises HandlerError(CREATOR_NOT_ACCEPTED)."""
+        creator = self._creators.get(release.creator)
+        return (
+            NoReleases().performer(release) if creator is None else ReleasePerformer(creator, release.digest)
+        )
+
+    def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
+        """Return the states of each accepted creator's announced releases, latest first."""
+        return {address: creator.states() for address, creator in self._creators.items()}
+
+    def process_counts(self) -> Mapping[Address, int]:
+        """Return the number of running processes for each accepted creator."""
+        return {address: creator.process_count for address, creator in self._creators.items()}
+
+    async def configure(self, config: ReleasesConfig) -> None:
+        """Apply the setting, except for a changed `directory`. A removed creator's processes stop at once."""
+        accepted = {Address.parse(creator.address): creator for creator in config.creators}
+        # Only this step can raise ConfigError, so invalid settings change nothing.
+        runtimes = {
+            address: self._sources.runtime(creator)
+            for address, creator in accepted.items()
+            if address not in self._creators or self._creators[address].config != creator
+        }
+        self._config = config.model_copy(update={"directory": self._config.directory})
+        removed = []
+        for address in self._creators.keys() - accepted.keys():
+            del self._creators[address]
+            removed.append(self._followers.pop(address))
+            removed[-1].cancel()
+        for address, creator in accepted.items():
+            if address in self._creators:
+                self._creators[address].configure(creator, self._config, runtimes.get(address))
+            else:
+                self._creators[address] = CreatorReleases(
+                    creator, self._config, self._sources, runtimes[address]
+                )
+                self._followers[address] = self._tasks.create_task(self._creators[address].run())
+        if removed:
+            await asyncio.wait(removed)
+
+    async def _watch_settings(self, changed_settings: ChangedSettings) -> None:
+        while True:
+            await asyncio.sleep(self._config.poll_interval_s)
+            try:
+                config = changed_settings()
+                if config is not None and config != self._config:
+                    await self.configure(config)
+                    log.info("applied the changed `releases` setting", creators=len(config.creators))
+            except HourglassError as error:
+                log.warning(
+                    "the changed settings are invalid; the earlier ones stay in use", detail=error.detail
+                )

@@ -1,0 +1,50 @@
+"""Opens the releases in an agent's configuration."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+from agent.config import AgentConfig
+from agent.releases.creator import Sources
+from agent.releases.manager import ChangedSettings, ReleaseManager
+from agent.releases.port import NoReleases, Releases
+from agent.releases.runtime import ConfinedRuntime
+from agent.sandbox.confinement import protected_paths
+from hourglass.bus.store import BundleStore
+from hourglass.chain.client import EvmChain
+from hourglass.chain.releases import open_releases
+from hourglass.project.contract_addresses import CHAIN
+
+
+@asynccontextmanager
+async def follow_releases(
+    config: AgentConfig,
+    chain: EvmChain,
+    store: BundleStore,
+    settings_file: Path | None = None,
+    changed_settings: ChangedSettings = lambda: None,
+) -> AsyncIterator[Releases]:
+    """Follow the accepted creators for the duration of the context.
+
+    Raises:
+        ConfigError: The directory or a creator's settings cannot be used.
+        ChainError: `chain.releases` is not a `Releases` contract.
+    """
+    if config.releases is None or (contract := await open_releases(chain, config.chain)) is None:
+        yield NoReleases()
+        return
+
+    async def head_time() -> int:
+        return (await chain.head()).timestamp
+
+    runtime = partial(
+        ConfinedRuntime,
+        store=store,
+        environment={CHAIN: str(config.chain.chain_id)},
+        protected=protected_paths(config, settings_file),
+    )
+    async with ReleaseManager.open(
+        config.releases, Sources(contract, head_time, runtime), changed_settings
+    ) as manager:
+        yield manager

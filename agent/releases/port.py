@@ -1,0 +1,49 @@
+"""The interface through which the rest of the agent reaches released code."""
+
+from collections.abc import Mapping
+from typing import NamedTuple, Protocol
+
+from agent.performers.port import Performer
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+from messages.releases import ReleaseState
+
+
+class ReleaseId(NamedTuple):
+    """A workflow's on-chain creator, and the digest in its on-chain definition."""
+
+    creator: Address
+    digest: bytes
+
+
+class Releases(Protocol):
+    """The releases of the creators that an operator accepts."""
+
+    def performer(self, release: ReleaseId) -> Performer:
+        """Return the release's performer. This or any of its calls raises HandlerError if the release may not run."""
+        ...
+
+    def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
+        """Return the states of each accepted creator's announced releases, latest first."""
+        ...
+
+    def process_counts(self) -> Mapping[Address, int]:
+        """Return the number of running processes for each accepted creator."""
+        ...
+
+
+class NoReleases:
+    """The `Releases` of an agent that accepts no creator."""
+
+    def performer(self, release: ReleaseId) -> Performer:
+        """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
+        raise HandlerError(Reason.CREATOR_NOT_ACCEPTED, f"The creator is {release.creator}.")
+
+    def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
+        """Return no states."""
+        return {}
+
+    def process_counts(self) -> Mapping[Address, int]:
+        """Return no counts."""
+        return {}

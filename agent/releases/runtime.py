@@ -1,0 +1,98 @@
+"""Connects one creator's releases to the sandbox, the operator's HTTP policy and the bundle store."""
+
+from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+
+from agent.egress.egress import Egress
+from agent.egress.gateway import Gateway
+from agent.performers.python import PythonPerformer
+from agent.releases.config import CreatorConfig
+from agent.releases.installer import Installation
+from agent.sandbox.confinement import Confinement, protected_paths
+from agent.sandbox.quota import Quota
+from hourglass.bus.fetch import fetch_bundle
+from hourglass.bus.store import BundleStore
+from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.releases.limits import MAX_BUNDLE_BYTES
+from hourglass.runtime.address_guard import AddressGuard
+from hourglass.secrets.files import client_tls
+
+Names = tuple[str, ...]
+
+
+class Downloader:
+    """Fetches one creator's bundles. Raises ConfigError if the creator's `ca_file` is unusable."""
+
+    def __init__(self, config: CreatorConfig, store: BundleStore | None) -> None:
+        ca_file = config.egress.ca_file
+        tls = None if ca_file is None else client_tls(ca_file, None, None)
+        # Not `egress.private_hosts`: mirrors are requested before the operator has reviewed anything.
+        self._guard = AddressGuard(config.private_mirrors, tls=tls, allow_plain_http=True)
+        self._store = store
+
+    async def download(self, announcement: Announcement) -> bytes:
+        """Return the announced bytes. Raises RefusedError."""
+        return await fetch_bundle(
+            announcement.creator,
+            announcement.digest,
+            announcement.size,
+            announcement.mirrors,
+            self._store,
+            max_bytes=MAX_BUNDLE_BYTES,
+            guard=self._guard,
+        )
+
+
+class ConfinedRuntime(Downloader):
+    """Starts one creator's releases. They share one resource quota and one HTTP gateway.
+
+    Args:
+        config: The creator's settings.
+        store: The bus's bundle store.
+        environment: Public variables for every release. The agent's `environment` is only for its local workflows.
+        protected: The agent's keys and other files that no release may be able to read.
+    """
+
+    def __init__(
+        self,
+        config: CreatorConfig,
+        store: BundleStore,
+        environment: Mapping[str, str],
+        protected: tuple[Path, ...],
+    ) -> None:
+        super().__init__(config, store)
+        self._environment = {**environment, **config.environment}
+        self._protected = (*protected, *protected_paths(config))
+        self._quota = Quota(config.limits)
+        self._gateway = Gateway(config.egress)
+        self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
+
+    def missing_secrets(self, hosts: Names, secrets: Names) -> Names:
+        """Return the declared secrets that the operator does not supply for these hosts."""
+        if (hosts, secrets) not in self._egresses:
+            self._egresses.put_newest((hosts, secrets), Egress(hosts, secrets, self._gateway))
+        return self._egresses[hosts, secrets].missing_secrets()
+
+    def start(self, installation: Installation) -> AbstractAsyncContextManager[PythonPerformer]:
+        """Load the release in the sandbox, with the permissions in its manifest. Raises ConfigError."""
+        manifest = installation.manifest
+        confinement = Confinement(
+            readable=(installation.code,),
+            import_paths=(installation.packages,),
+            quota=self._quota,
+            protected=self._protected,
+            directory=installation.code,
+        )
+        return PythonPerformer.start(
+            manifest.specs(installation.code),
+            self._environment,
+            confinement=confinement,
+            release=installation.digest,
+            egress=Egress(manifest.hosts, manifest.secrets, self._gateway),
+        )
+
+    async def close(self) -> None:
+        """Close the gateway's connections."""
+        await self._gateway.close()

@@ -1,0 +1,67 @@
+"""Detects changes to an installation's files. All functions block."""
+
+import hashlib
+import os
+import stat
+import sys
+import sysconfig
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from agent.releases.folder import write_atomically
+
+SEAL = "seal"
+BLOCK_BYTES = 4_096
+"""Each file and folder is counted in whole blocks, so that many small files cannot evade the disk limit."""
+
+
+class Seal(NamedTuple):
+    """The hash and size of a complete installation."""
+
+    content_hash: str
+    disk_bytes: int
+
+
+def measure(folder: Path) -> Seal:
+    """Hash every name and file. The hash also covers the interpreter, which determines the wheels. Raises OSError."""
+    total = hashlib.sha256(f"{sys.implementation.cache_tag} {sysconfig.get_platform()}".encode())
+    disk_bytes = 0
+    for path, status in _entries(folder):
+        total.update(repr((str(path.relative_to(folder)), stat.S_IFMT(status.st_mode))).encode())
+        disk_bytes += (status.st_size // BLOCK_BYTES + 1) * BLOCK_BYTES
+        if stat.S_ISREG(status.st_mode):
+            with path.open("rb") as file:
+                total.update(hashlib.file_digest(file, "sha256").digest())
+    return Seal(total.hexdigest(), disk_bytes)
+
+
+def fingerprint(folder: Path) -> bytes:
+    """Hash the files' metadata. This is faster than `measure`, and changes with every write. Raises OSError."""
+    total = hashlib.sha256()
+    for path, status in _entries(folder):
+        total.update(repr((str(path), status.st_ino, status.st_size, status.st_ctime_ns)).encode())
+    return total.digest()
+
+
+def write_seal(folder: Path, seal: Seal) -> None:
+    """Mark the installation as complete. Raises OSError."""
+    write_atomically(folder / SEAL, f"{seal.content_hash} {seal.disk_bytes}\n".encode())
+
+
+def read_seal(folder: Path) -> Seal | None:
+    """Return the installation's seal, or None if the installation is missing or incomplete."""
+    try:
+        content_hash, disk_bytes = (folder / SEAL).read_text("ascii").split()
+        return Seal(content_hash, int(disk_bytes))
+    except (OSError, ValueError):
+        return None
+
+
+def _entries(folder: Path) -> Iterator[tuple[Path, os.stat_result]]:
+    for parent, folders, files in os.walk(folder):
+        folders.sort()
+        for name in (*folders, *sorted(files)):
+            path = Path(parent, name)
+            if path != folder / SEAL:
+                yield path, path.lstat()

@@ -1,0 +1,90 @@
+"""Checks an agent's `releases`: the folder, the contract, the bundle store and each release's state."""
+
+import os
+import shutil
+from collections.abc import AsyncIterator, Iterator, Sequence
+
+from agent.config import AgentConfig
+from agent.releases.config import ReleasesConfig
+from hourglass.bus.nats_store import NatsStore
+from hourglass.cli.doctor.resources import NodeResources
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
+from hourglass.cli.nodes.release_review import WAITING, KnownRelease, read_releases
+from hourglass.errors import HourglassError
+from hourglass.reasons import Reason, reason_by_code
+from hourglass.releases.limits import MIB
+from hourglass.releases.text import escaped
+from messages.releases import ReleaseStatus
+
+STORE_ADVICE = (
+    "Ask the bus's administrator to admit the creator (`hourglass bus init --author`). Until then, the agent can fetch "
+    "this creator's releases only from mirrors."
+)
+
+
+async def check_releases(resources: NodeResources) -> AsyncIterator[CheckResult]:
+    """Check that the agent can receive, store and run the accepted creators' releases."""
+    settings = resources.settings
+    if not isinstance(settings, AgentConfig) or settings.releases is None:
+        return
+    yield _check_directory(settings.releases)
+    known = await read_releases(settings, resources.chain.get())
+    yield passes(
+        f"Accepted creators: {len(settings.releases.creators)}. Announced releases: {len(known)}.",
+        about="contract",
+    )
+    for result in _check_states(known):
+        yield result
+    store = NatsStore(resources.bus.get())
+    for creator in settings.releases.creators:
+        try:
+            await store.has(bytes.fromhex(creator.address[2:]), bytes(32))
+        except HourglassError as error:
+            yield warns(
+                error.detail or error.reason.summary,
+                error.reason,
+                STORE_ADVICE,
+                f"store of {creator.address}",
+            )
+        else:
+            yield passes(
+                "The agent may read the creator's bundles on the bus.", about=f"store of {creator.address}"
+            )
+
+
+def _check_directory(setting: ReleasesConfig) -> CheckResult:
+    directory = setting.directory.absolute()
+    existing = next(path for path in (directory, *directory.parents) if os.path.exists(path))
+    if not existing.is_dir() or not os.access(existing, os.W_OK | os.X_OK):
+        return stops(
+            f"{existing} is not a writable folder.", Reason.RELEASE_STORAGE_FAILED, about="directory"
+        )
+    free_mib = shutil.disk_usage(existing).free // MIB
+    allowed_mib = sum(creator.disk_mib for creator in setting.creators)
+    if free_mib < allowed_mib:
+        advice = (
+            "Lower `disk_mib`, or use a larger disk. A full disk also stops the journal if they share it."
+        )
+        return warns(
+            f"{directory} has {free_mib:,} MiB free, and creators may use {allowed_mib:,} MiB.",
+            advice=advice,
+            about="directory",
+        )
+    return passes(f"{directory} is writable, with {free_mib:,} MiB free.", about="directory")
+
+
+def _check_states(known: Sequence[KnownRelease]) -> Iterator[CheckResult]:
+    for release in known:
+        announcement, state = release.announcement, release.state
+        about = f"{escaped(announcement.project)} 0x{announcement.digest.hex()[:12]}"
+        if state.status is ReleaseStatus.FAILED:
+            code, _, detail = state.detail.partition(": ")
+            # Only a warning: a creator's broken release must not make the operator's node look unfit.
+            yield warns(escaped(detail), reason_by_code(code), about=about)
+        elif state.status in WAITING:
+            advice = f"Run `hourglass agent review 0x{announcement.digest.hex()}`."
+            yield warns(f"The release is {state.status.value.replace('_', ' ')}.", advice=advice, about=about)
+        if state.status is not ReleaseStatus.REJECTED:
+            verdict = CheckStatus.FAILS if state.status is ReleaseStatus.MISSING_SECRET else CheckStatus.WARNS
+            for name, cause in release.secret_problems.items():
+                yield CheckResult(verdict, f"Secret {name}: {cause}", Reason.SECRET_MISSING, about=about)

@@ -1,0 +1,220 @@
+"""The operator's commands for releases: `hourglass agent releases`, `review`, `approve` and `reject`."""
+
+import json
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from agent.config import AgentConfig
+from agent.releases.folder import CreatorFolder
+from agent.releases.policy import Decision
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
+from hourglass.cli.common.confirmation import YesOption, require_consent
+from hourglass.cli.common.output import Format, Output, format_timestamp, print_wrapped, show
+from hourglass.cli.common.progress import show_progress
+from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.config.loading import load_node_settings
+from hourglass.cli.nodes.node_start import remember_secrets
+from hourglass.cli.nodes.release_review import (
+    WAITING,
+    Bundles,
+    KnownRelease,
+    new_permissions,
+    read_releases,
+    releases_setting,
+)
+from hourglass.errors import HourglassError
+from hourglass.releases.bundle import Bundle, parse_digest
+from hourglass.releases.diff import diff_bundles
+from hourglass.releases.text import escaped
+from hourglass.workflow.identifiers import Address
+
+DigestArgument = Annotated[
+    str, typer.Argument(metavar="DIGEST", help="The release's full digest, from `hourglass agent releases`.")
+]
+CreatorOption = Annotated[
+    str | None, typer.Option("--creator", help="The creator's address, if several have announced the digest.")
+]
+
+
+async def releases(config: ConfigFile = None, output: Output = Format.table) -> None:
+    """List the accepted creators' releases with their state, and the new permissions of those that await review.
+
+    The agent need not be running. `ready` and `failed` are the outcomes that it last recorded.
+    """
+    settings = _load(config)
+    with show_progress("Reading the releases"):
+        known = await _read(settings)
+        async with Bundles.open(settings) as bundles:
+            rows = [await _row(release, bundles) for release in known]
+    if output is Format.table:
+        rows = [_for_table(row) for row in rows]
+    show(output, "Releases" if rows else "The accepted creators have announced no release.", rows)
+
+
+async def review(
+    digest: DigestArgument,
+    config: ConfigFile = None,
+    creator: CreatorOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Show a release's diff and new permissions, compared with the project's previous accepted release.
+
+    Nothing is installed or executed.
+    """
+    release, old, new = await _compare(_load(config), digest, creator)
+    diff = diff_bundles(old, new)
+    if output is Format.json:
+        fields = {
+            "compared_with": old and f"0x{old.digest.hex()}",
+            "new_permissions": new_permissions(old and old.manifest, new.manifest),
+            "summary": diff.summary(),
+            "patch": diff.patch,
+            "is_truncated": diff.is_truncated,
+        }
+        typer.echo(json.dumps(_identity(release) | fields, indent=2))
+    else:
+        typer.echo(f"{diff}\n\n{_verdict(release, old, new)}")
+
+
+async def approve(
+    digest: DigestArgument, config: ConfigFile = None, creator: CreatorOption = None, yes: YesOption = False
+) -> None:
+    """Accept a release now, without waiting for its delay. This also reverses a rejection.
+
+    A running agent installs the release within `releases.poll_interval_s`.
+    """
+    release, old, new = await _compare(_load(config), digest, creator)
+    typer.echo(f"{diff_bundles(old, new).summary()}\n\n{_verdict(release, old, new)}")
+    require_consent("Run this release?", yes)
+    _decide(release.folder, new.digest, Decision.APPROVED)
+    print_wrapped(f"✓ Approved 0x{new.digest.hex()}.")
+
+
+def reject(digest: DigestArgument, config: ConfigFile = None, creator: CreatorOption = None) -> None:
+    """Never run a release, and stop it if it is running. Executions that use it lose this operator's signature.
+
+    The command needs neither the chain nor the bus. Without --creator, it applies to all accepted creators.
+    """
+    setting, rejected = releases_setting(_load(config)), parse_digest(digest)
+    accepted = [Address.parse(entry.address) for entry in setting.creators]
+    creators = accepted if creator is None else [parse_address_argument(creator)]
+    if not creators:
+        raise invalid_config("`releases.creators` is empty: name the release's creator with --creator.")
+    folders = [CreatorFolder(setting.directory, address) for address in creators]
+    for folder in folders:
+        _decide(folder, rejected, Decision.REJECTED)
+    print_wrapped(f"✓ Rejected 0x{rejected.hex()}.")
+    if not any(rejected in folder.read_records() for folder in folders):
+        print_wrapped("The agent has not seen this digest yet. Check it with `hourglass agent releases`.")
+
+
+def _load(path: Path | None) -> AgentConfig:
+    settings = load_node_settings(path, AgentConfig)
+    remember_secrets(settings)
+    releases_setting(settings)
+    return settings
+
+
+async def _read(settings: AgentConfig) -> list[KnownRelease]:
+    async with EvmChain.connect(settings.chain) as chain:
+        return await read_releases(settings, chain)
+
+
+async def _compare(
+    settings: AgentConfig, digest: str, creator: str | None
+) -> tuple[KnownRelease, Bundle | None, Bundle]:
+    """Return the release, its baseline's bundle if that is available, and its own bundle."""
+    wanted, address = parse_digest(digest), None if creator is None else parse_address_argument(creator)
+    with show_progress("Reading the release"):
+        found = [
+            release
+            for release in await _read(settings)
+            if release.announcement.digest == wanted and address in (None, release.announcement.creator)
+        ]
+        if not found:
+            raise invalid_config(
+                f"No accepted creator has announced 0x{wanted.hex()}. `hourglass agent releases` lists the releases."
+            )
+        if len(found) > 1:
+            names = " and ".join(release.creator.address for release in found)
+            raise invalid_config(f"{names} have announced this digest: choose one with --creator.")
+        async with Bundles.open(settings) as bundles:
+            return found[0], *await _bundles(found[0], bundles)
+
+
+async def _bundles(release: KnownRelease, bundles: Bundles) -> tuple[Bundle | None, Bundle]:
+    new = await bundles.get(release, release.announcement)
+    try:
+        return release.baseline and await bundles.get(release, release.baseline), new
+    except HourglassError:
+        return None, new  # everything is then shown as new
+
+
+def _verdict(release: KnownRelease, old: Bundle | None, new: Bundle) -> str:
+    added = new_permissions(old and old.manifest, new.manifest)
+    return "\n".join(
+        (
+            f"Release 0x{new.digest.hex()}",
+            f"Project {escaped(release.announcement.project)} of {release.creator.address}",
+            f"Compared with 0x{old.digest.hex()}"
+            if old
+            else "No earlier accepted release is available, so everything is shown as new.",
+            f"NEW PERMISSIONS: {', '.join(added)}" if added else "No new hosts, secrets or dependencies.",
+            *(f"Secret {name} is missing. {cause}" for name, cause in release.secret_problems.items()),
+        )
+    )
+
+
+def _decide(folder: CreatorFolder, digest: bytes, decision: Decision) -> None:
+    if not folder.directory.is_dir():
+        # A relative path or a typo would otherwise record the decision where the agent never looks.
+        raise invalid_config(
+            f"releases.directory: {folder.directory.absolute()} does not exist. Run the command on the agent's "
+            "machine and in its working directory, after its first start."
+        )
+    try:
+        folder.write_decision(digest, decision)
+    except OSError as error:
+        raise invalid_config(
+            f"Cannot write to {folder.directory}: {error.strerror}. Run the command as the agent's user."
+        ) from error
+
+
+def _identity(release: KnownRelease) -> dict[str, Any]:
+    return {
+        "creator": release.creator.address,
+        "project": release.announcement.project,
+        "digest": f"0x{release.announcement.digest.hex()}",
+        "announced_at": release.announcement.announced_at,
+        "state": release.state.status.value,
+        "until": release.state.until,
+        "detail": release.state.detail,
+    }
+
+
+async def _row(release: KnownRelease, bundles: Bundles) -> dict[str, Any]:
+    row = _identity(release) | {"new_permissions": None}
+    if release.state.status in WAITING:
+        try:
+            old, new = await _bundles(release, bundles)
+            row["new_permissions"] = new_permissions(old and old.manifest, new.manifest)
+        except HourglassError as error:
+            row["detail"] = f"{error.reason.code}: {error.detail}"
+    return row
+
+
+def _for_table(row: dict[str, Any]) -> dict[str, Any]:
+    added = row["new_permissions"]
+    return {
+        "project": escaped(row["project"]),
+        "digest": row["digest"],
+        "creator": row["creator"],
+        "announced": format_timestamp(row["announced_at"]),
+        "state": row["state"].replace("_", " "),
+        "until": "" if row["until"] is None else format_timestamp(row["until"]),
+        "new permissions": "" if added is None else ", ".join(added) or "none",
+        "detail": escaped(row["detail"]),
+    }

@@ -1,0 +1,125 @@
+"""Reads an operator's releases from the chain and the releases directory, whether or not the agent is running."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
+
+from agent.config import AgentConfig
+from agent.egress.egress import Egress
+from agent.egress.gateway import Gateway
+from agent.releases import policy
+from agent.releases.config import CreatorConfig, ReleasesConfig
+from agent.releases.folder import CreatorFolder
+from agent.releases.runtime import Downloader
+from hourglass.bus.nats import NatsBus
+from hourglass.bus.nats_store import NatsStore
+from hourglass.bus.store import BundleStore
+from hourglass.chain.client import EvmChain
+from hourglass.chain.releases import Announcement, open_releases
+from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.errors import BusError
+from hourglass.releases.bundle import Bundle, open_bundle
+from hourglass.releases.manifest import Manifest
+from hourglass.workflow.identifiers import Address
+from messages.releases import ReleaseState, ReleaseStatus
+
+WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
+
+
+@dataclass(frozen=True, slots=True)
+class KnownRelease:
+    """An announced release of an accepted creator."""
+
+    announcement: Announcement
+    creator: CreatorConfig
+    folder: CreatorFolder
+    state: ReleaseState
+    """The state under the current settings and decisions, with the outcome that the agent last recorded."""
+    secret_problems: dict[str, str]
+    """The cause for each declared secret that cannot be used. Empty until the agent has downloaded the bundle."""
+    baseline: Announcement | None
+    """The project's latest earlier release that the operator has accepted."""
+
+
+def releases_setting(config: AgentConfig) -> ReleasesConfig:
+    """Return the `releases` setting. Raises ConfigError if there is none."""
+    if config.releases is None:
+        raise invalid_config("The settings have no `releases`. See docs/operators/releases.md.")
+    return config.releases
+
+
+async def read_releases(config: AgentConfig, chain: EvmChain) -> list[KnownRelease]:
+    """Return the releases of all accepted creators, each creator's oldest first. Raises ChainError or ConfigError."""
+    setting, contract = releases_setting(config), await open_releases(chain, config.chain)
+    assert contract is not None, "AgentConfig requires chain.releases together with releases"
+    now, known = (await chain.head()).timestamp, []
+    for creator in setting.creators:
+        folder = CreatorFolder(setting.directory, Address.parse(creator.address))
+        announcements = await contract.announcements(folder.creator)
+        async with Gateway(creator.egress) as gateway:
+            known += _evaluate(announcements, creator, folder, gateway, now)
+    return known
+
+
+def _evaluate(
+    announcements: Sequence[Announcement],
+    creator: CreatorConfig,
+    folder: CreatorFolder,
+    gateway: Gateway,
+    now: int,
+) -> list[KnownRelease]:
+    records, known = folder.read_records(), []
+    accepted: dict[str, Announcement] = {}
+    for announcement in announcements:
+        record = policy.observe(
+            records.get(announcement.digest), announcement.announced_at, now, None, creator.delay_s
+        )
+        hold = policy.hold(record, folder.read_decision(announcement.digest), creator.delay_s, now)
+        problems = Egress(record.hosts, record.secrets or (), gateway).secret_problems()
+        state = hold or policy.accepted_state(record, problems, is_installing=False)
+        known.append(
+            KnownRelease(announcement, creator, folder, state, problems, accepted.get(announcement.project))
+        )
+        if hold is None:
+            accepted[announcement.project] = announcement
+    return known
+
+
+def new_permissions(old: Manifest | None, new: Manifest) -> list[str]:
+    """Return the hosts, secrets and dependencies that `new` adds. A dependency with other hashes counts as new."""
+    hosts, secrets, dependencies = ((), (), ()) if old is None else (old.hosts, old.secrets, old.dependencies)
+    return [
+        *(f"host {host}" for host in new.hosts if host not in hosts),
+        *(f"secret {name}" for name in new.secrets if name not in secrets),
+        *(f"dependency {dependency}" for dependency in new.dependencies if dependency not in dependencies),
+    ]
+
+
+class Bundles:
+    """Reads bundles from the agent's folder, and downloads those that it lacks. Nothing is written or executed."""
+
+    def __init__(self, config: AgentConfig, stack: AsyncExitStack) -> None:
+        self._config, self._stack = config, stack
+        self._store: BundleStore | None = None
+        self._has_connected = False
+
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, config: AgentConfig) -> AsyncIterator["Bundles"]:
+        """Yield a reader, which connects to the bus on its first download."""
+        async with AsyncExitStack() as stack:
+            yield cls(config, stack)
+
+    async def get(self, release: KnownRelease, announcement: Announcement) -> Bundle:
+        """Return a bundle of the release's creator. Raises RefusedError or ReleaseError."""
+        if (bundle := release.folder.read_bundle(announcement.digest)) is not None:
+            return bundle
+        if not self._has_connected:
+            self._has_connected = True
+            with suppress(BusError):  # mirrors work without the bus
+                self._store = NatsStore(
+                    await self._stack.enter_async_context(NatsBus.connect(self._config.bus))
+                )
+        return open_bundle(
+            await Downloader(release.creator, self._store).download(announcement), announcement.digest
+        )

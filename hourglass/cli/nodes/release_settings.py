@@ -1,0 +1,34 @@
+"""Re-reads a running agent's `releases` setting when its settings file changes."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.config import AgentConfig
+from agent.releases.config import ReleasesConfig
+from hourglass.cli.config.loading import load_node_settings
+from hourglass.cli.nodes.node_start import remember_secrets
+
+
+@dataclass(slots=True)
+class SettingsFile:
+    """The settings file of a running agent."""
+
+    path: Path | None
+    latest: ReleasesConfig | None
+    _content: bytes | None = None
+
+    def changed_releases(self) -> ReleasesConfig | None:
+        """Return the setting if the file has changed since the last call. Raises ConfigError for invalid settings."""
+        if self.path is None or self.latest is None or not self.path.is_file():
+            return None
+        try:
+            content = self.path.read_bytes()
+        except OSError:
+            return None
+        if content == self._content:
+            return None
+        self._content = content
+        config = load_node_settings(self.path, AgentConfig)
+        self.latest = config.releases or self.latest.model_copy(update={"creators": ()})
+        remember_secrets(self.latest)
+        return self.latest
