@@ -56,15 +56,16 @@ class ReleaseState:
 def encode_release_states(states: Mapping[Address, Mapping[bytes, ReleaseState]]) -> dict[str, str]:
     """Return the consumer metadata for each accepted creator's states by digest.
 
-    List the most important releases first: those that exceed the creator's share of the metadata are left out.
+    List the most important releases first: as a creator's share runs out, details and then entries are omitted.
     """
     metadata = {}
     for creator, by_digest in states.items():
         key = _key(creator)
         room, entries = MAX_METADATA_BYTES // len(states) - len(key), []
         for digest, state in by_digest.items():
-            fields = [state.status.value, _printable(state.detail), state.until]
-            entry = f'"{digest.hex()}":{json.dumps(fields, separators=(",", ":"))}'
+            entry = _entry(digest, state, _printable(state.detail))
+            if len(entry) + 2 > room // 2:
+                entry = _entry(digest, state, "")
             room -= len(entry) + 2
             if room < 0:
                 break
@@ -84,6 +85,11 @@ def decode_release_state(notes: Mapping[str, str], creator: Address, digest: byt
     except (ValueError, TypeError, KeyError, RecursionError):
         pass
     return ReleaseState(ReleaseStatus.UNKNOWN)
+
+
+def _entry(digest: bytes, state: ReleaseState, detail: str) -> str:
+    fields = json.dumps([state.status.value, detail, state.until], separators=(",", ":"))
+    return f'"{digest.hex()}":{fields}'
 
 
 def _key(creator: Address) -> str:

@@ -208,6 +208,10 @@ class CreatorReleases:
             if job.code is None:
                 raise HandlerError(Reason.RELEASE_STARTING, f"The release is 0x{digest.hex()}.")
             yield job.code
+        except HandlerError:
+            # If the process was stopped by the policy, report that instead of a crash.
+            self._require_servable(digest)
+            raise
         finally:
             job.calls -= 1
             job.last_call = clock()

@@ -1,0 +1,310 @@
+"""The release manager with real folders and confined processes. The chain and the store are in memory."""
+
+import asyncio
+import shutil
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import performer_work
+import pytest
+from effort import PATIENCE
+from release_samples import hash_of, release, source
+from wheel_samples import locked, write_wheel
+
+from agent.releases import policy
+from agent.releases.config import ReleasesConfig
+from agent.releases.creator import Sources
+from agent.releases.folder import CreatorFolder
+from agent.releases.manager import ReleaseManager
+from agent.releases.policy import Decision
+from agent.releases.port import ReleaseId
+from agent.releases.runtime import ConfinedRuntime
+from agent.sandbox import confinement
+from hourglass.certificate.slots import ContractKind
+from hourglass.chain.releases import Announcement
+from hourglass.errors import ChainError, ConfigError, HandlerError
+from hourglass.reasons import Reason
+from hourglass.releases.bundle import Bundle
+from hourglass.testing.fakes.store import MemoryStore
+from hourglass.workflow.identifiers import Address, ChainTime
+from messages.releases import ReleaseStatus
+
+ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
+ONE, TWO, THREE = release("one"), release("two"), release("three")
+TIMEOUT_S = 30.0 * PATIENCE
+
+
+class StallingStore(MemoryStore):
+    """Never responds for the creators in `stalled`."""
+
+    stalled: frozenset[bytes] = frozenset()
+
+    async def get(self, creator: bytes, digest: bytes, max_bytes: int) -> bytes | None:
+        if creator in self.stalled:
+            await asyncio.Future()
+        return await MemoryStore.get(self, creator, digest, max_bytes)
+
+
+@dataclass
+class World:
+    directory: Path
+    store: StallingStore = field(default_factory=StallingStore)
+    announced: dict[Address, list[Announcement]] = field(default_factory=lambda: defaultdict(list))
+    now: int = 1_000
+    is_chain_down: bool = False
+    head_reads: int = 0
+    polled: list[Address] = field(default_factory=list)
+    manager: ReleaseManager = field(init=False)
+
+    async def announcements(self, creator: Address) -> tuple[Announcement, ...]:
+        self.polled.append(creator)
+        if self.is_chain_down:
+            raise ChainError(Reason.CHAIN_UNREACHABLE)
+        return tuple(self.announced[creator])
+
+    async def head_time(self) -> int:
+        self.head_reads += 1
+        return self.now
+
+    def publish(self, bundle: Bundle, creator: Address = ALICE) -> None:
+        self.store.objects[creator, bundle.digest] = bundle.data
+        self.announced[creator].append(
+            Announcement(creator, "sample", bundle.digest, len(bundle.data), (), ChainTime(self.now))
+        )
+
+    def config(self, creators: tuple[Address, ...] = (ALICE,), idle_s: float = 300, **settings: Any) -> ReleasesConfig:
+        return ReleasesConfig(
+            directory=self.directory / "releases",
+            creators=[{"address": str(creator), "delay_s": 0} | settings for creator in creators],
+            index=str(self.directory / "wheels"),
+            poll_interval_s=0.03,
+            idle_s=idle_s,
+        )
+
+    @asynccontextmanager
+    async def agent(self, *creators: Address, **settings: Any) -> AsyncIterator[None]:
+        sources = Sources(self, self.head_time, lambda creator: ConfinedRuntime(creator, self.store, {}, ()))
+        async with ReleaseManager.open(self.config(creators or (ALICE,), **settings), sources) as self.manager:
+            yield
+
+    @property
+    def folder(self) -> CreatorFolder:
+        return CreatorFolder(self.directory / "releases", ALICE)
+
+    def installed(self) -> set[str]:
+        return {path.name for path in self.folder.installed.glob("[0-9a-f]*")}
+
+    async def reaches(self, status: ReleaseStatus, bundle: Bundle, creator: Address = ALICE) -> str:
+        def state() -> Any:
+            return self.manager.states()[creator].get(bundle.digest)
+
+        await until(lambda: state() is not None and state().status is status, state)
+        return state().detail
+
+    async def polls(self) -> None:
+        count = len(self.polled)
+        await until(lambda: len(self.polled) > count + 5)
+
+    async def call(self, bundle: Bundle, creator: Address = ALICE, **changes: Any) -> bytes | Reason:
+        work = performer_work.phase(**{"definition_hash": hash_of(bundle)} | changes)
+        async with asyncio.timeout(TIMEOUT_S):
+            while True:
+                try:
+                    return await self.manager.performer(ReleaseId(creator, bundle.digest)).perform(work, TIMEOUT_S)
+                except HandlerError as error:
+                    if error.reason is not Reason.RELEASE_STARTING:
+                        return error.reason
+                await asyncio.sleep(0.02)  # as an aggregator resends
+
+
+async def until(holds: Callable[[], object], describe: Callable[[], object] = str) -> None:
+    deadline = asyncio.get_running_loop().time() + TIMEOUT_S
+    while not holds():
+        assert asyncio.get_running_loop().time() < deadline, describe()
+        await asyncio.sleep(0.01)
+
+
+@pytest.fixture
+def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
+    monkeypatch.setattr(policy, "FIRST_RETRY_S", 0.05)
+    return World(tmp_path)
+
+
+async def test_release_serves_only_its_creator_digest_and_definition(world: World) -> None:
+    world.publish(ONE)
+    world.publish(TWO, BOB)
+    stranger = Address(b"\x03" * 20)
+    world.publish(ONE, stranger)
+    async with world.agent(ALICE, BOB):
+        await world.reaches(ReleaseStatus.READY, ONE)
+        await world.reaches(ReleaseStatus.READY, TWO, BOB)
+        assert (await world.call(ONE), await world.call(TWO, BOB)) == (b"one", b"two")
+        assert await world.call(ONE, BOB) is Reason.RELEASE_UNANNOUNCED
+        assert await world.call(ONE, stranger) is Reason.CREATOR_NOT_ACCEPTED
+        assert await world.call(ONE, definition_hash=hash_of(TWO)) is Reason.RELEASE_MISMATCH
+        assert await world.call(ONE, kind=ContractKind.TASK) is Reason.UNKNOWN_WORKFLOW
+        head_reads = world.head_reads
+        await world.polls()
+        assert world.head_reads == head_reads
+        assert stranger not in world.polled
+
+        world.announced[ALICE].clear()
+        await until(lambda: world.manager.process_counts() == {ALICE: 0, BOB: 1})
+        assert await world.call(ONE) is Reason.RELEASE_UNANNOUNCED
+        await world.manager.configure(world.config((ALICE,)))
+        assert await world.call(TWO, BOB) is Reason.CREATOR_NOT_ACCEPTED
+
+
+async def test_nothing_is_installed_before_the_delay_ends_even_after_a_restart(world: World) -> None:
+    world.publish(ONE)
+    withheld = world.store.objects.pop((ALICE, ONE.digest))
+    async with world.agent(delay_s=100):
+        await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, ONE)
+        world.now = 2_000
+        await world.polls()
+        assert await world.call(ONE) is Reason.RELEASE_DELAYED
+        world.store.objects[ALICE, ONE.digest] = withheld
+        await until(lambda: any(record.secrets == () for record in world.folder.read_records().values()))
+    world.now = 2_099
+    async with world.agent(delay_s=100):
+        await world.polls()
+        assert await world.call(ONE) is Reason.RELEASE_DELAYED
+        assert not world.installed()
+        world.now = 2_100
+        await world.reaches(ReleaseStatus.READY, ONE)
+        assert await world.call(ONE) == b"one"
+
+
+async def test_approval_and_rejection_apply_at_once_without_the_chain(world: World) -> None:
+    world.publish(ONE)
+    world.publish(TWO)
+    async with world.agent(delay_s=None):
+        await until(world.folder.bundle_file(ONE.digest).exists)
+        assert await world.call(ONE) is Reason.RELEASE_UNAPPROVED
+        assert not world.installed()
+        world.is_chain_down = True
+        world.folder.write_decision(ONE.digest, Decision.APPROVED)
+        await world.reaches(ReleaseStatus.READY, ONE)
+        assert (await world.call(ONE), await world.call(TWO)) == (b"one", Reason.RELEASE_UNAPPROVED)
+
+        running = asyncio.create_task(world.call(ONE, payload=b"hang"))
+        await world.polls()
+        world.folder.write_decision(ONE.digest, Decision.REJECTED)
+        assert await running is Reason.RELEASE_REJECTED
+        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        assert await world.call(ONE) is Reason.RELEASE_REJECTED
+
+
+def test_unreadable_decision_is_a_rejection(world: World) -> None:
+    world.folder.write_decision(ONE.digest, Decision.APPROVED)
+    next((world.folder.directory / "decisions").iterdir()).write_bytes(b"\xff")
+    assert world.folder.read_decision(ONE.digest) is Decision.REJECTED
+
+
+async def test_new_secret_needs_no_restart(world: World) -> None:
+    bundle, file = release("key", ("api.example.com",), ("KEY",)), world.directory / "key"
+    world.publish(bundle)
+    async with world.agent():
+        assert await world.reaches(ReleaseStatus.MISSING_SECRET, bundle) == "KEY"
+        assert await world.call(bundle) is Reason.SECRET_MISSING
+        secrets = {"KEY": {"file": file, "hosts": ["api.example.com"]}}
+        await world.manager.configure(world.config(egress={"secrets": secrets}))
+        await world.polls()
+        assert await world.call(bundle) is Reason.SECRET_MISSING
+        file.write_text("release-test-0123456789")
+        await world.reaches(ReleaseStatus.READY, bundle)
+        assert await world.call(bundle) == b"key"
+
+
+async def test_failures_are_retried_and_delay_no_other_release(world: World) -> None:
+    wheel = write_wheel(world.directory / "elsewhere", "tiny", {"tiny.py": "NAME = b'tiny'"})
+    needs_wheel = release("", dependencies=(locked(wheel),), code="import tiny\n" + source("tiny.NAME"))
+    broken = release("", code="raise ValueError('oops')")
+    (world.directory / "wheels").mkdir()
+    world.store.stalled = frozenset({BOB})
+    for number in range(64):
+        world.publish(release(str(number)), BOB)
+    world.publish(needs_wheel)
+    world.publish(broken)
+    async with world.agent(BOB, ALICE):
+        detail = await world.reaches(ReleaseStatus.FAILED, broken)
+        assert "oops" in detail
+        assert str(world.directory) not in detail
+        assert await world.call(broken) is Reason.CODE_DOES_NOT_LOAD
+        world.folder.write_decision(broken.digest, Decision.REJECTED)
+        assert (await world.reaches(ReleaseStatus.FAILED, needs_wheel)).startswith("wheel_unavailable: tiny")
+        shutil.copy(wheel, world.directory / "wheels")
+        await world.reaches(ReleaseStatus.READY, needs_wheel)
+        assert await world.call(needs_wheel) == b"tiny"
+        statuses = [state.status for state in world.manager.states()[BOB].values()]
+        assert statuses == [ReleaseStatus.INSTALLING] * 2 + [ReleaseStatus.ANNOUNCED] * 62
+
+
+async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World) -> None:
+    world.publish(ONE)
+    code = world.folder.installed / ONE.digest.hex() / "code" / "workflow.py"
+    async with world.agent(idle_s=0.05):
+        await world.reaches(ReleaseStatus.READY, ONE)
+        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        code.write_text(source("b'two'"))
+        world.folder.bundle_file(ONE.digest).write_bytes(TWO.data)
+        assert await world.call(ONE) == b"one"
+    world.store.objects.clear()
+    code.write_text(source("b'two'"))
+    (world.folder.path / "records.json").write_text("{")
+    leftover = world.folder.installed / ".staging-1"
+    leftover.mkdir()
+    async with world.agent():
+        assert await world.call(ONE) == b"one"
+        assert not leftover.exists()
+
+
+async def test_evicted_release_stays_ready_and_returns_on_demand(world: World) -> None:
+    async with world.agent(max_releases=2, max_processes=1, max_calls=2):
+        for bundle in (ONE, TWO, THREE):
+            world.now += 1
+            world.publish(bundle)
+            await world.reaches(ReleaseStatus.READY, bundle)
+        await until(lambda: world.installed() == {TWO.digest.hex(), THREE.digest.hex()}, world.installed)
+        await until(lambda: world.manager.process_counts() == {ALICE: 1})
+        await world.reaches(ReleaseStatus.READY, ONE)
+        world.folder.bundle_file(ONE.digest).unlink()
+        assert await world.call(ONE) == b"one"
+        await until(lambda: world.installed() == {ONE.digest.hex(), THREE.digest.hex()}, world.installed)
+
+        running = [asyncio.create_task(world.call(ONE, payload=b"hang"))]
+        await world.polls()
+        assert (await world.call(ONE), await world.call(TWO)) == (b"one", Reason.RELEASE_BUSY)
+        running.append(asyncio.create_task(world.call(ONE, payload=b"hang")))
+        await world.polls()
+        assert await world.call(ONE) is Reason.RELEASE_BUSY
+        for task in running:
+            task.cancel()
+        await asyncio.wait(running)
+
+
+async def test_release_above_the_disk_limit_leaves_no_installation(world: World) -> None:
+    large = release("", code=source("b''") + "# padding\n" * 60_000)
+    world.publish(large)
+    async with world.agent(disk_mib=1):
+        assert (await world.reaches(ReleaseStatus.FAILED, large)).startswith("release_storage_failed")
+    assert not world.installed()
+
+
+async def test_no_release_runs_without_a_sandbox(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(confinement, "MAX_ABI", 0)
+    world.publish(ONE)
+    async with world.agent():
+        await world.reaches(ReleaseStatus.FAILED, ONE)
+        assert await world.call(ONE) is Reason.SANDBOX_UNAVAILABLE
+
+
+async def test_second_agent_cannot_share_the_directory(world: World) -> None:
+    async with world.agent():
+        with pytest.raises(ConfigError, match="another agent uses"):
+            async with World(world.directory).agent():
+                pass

@@ -1,0 +1,119 @@
+"""The pure policy for releases, and the states that agents advertise."""
+
+from dataclasses import replace
+
+import pytest
+
+from agent.releases import policy
+from agent.releases.policy import Decision, Record
+from hourglass.reasons import Reason
+from hourglass.releases.manifest import Manifest, WorkflowEntry
+from hourglass.workflow.identifiers import Address
+from messages.releases import (
+    KEY_PREFIX,
+    MAX_METADATA_BYTES,
+    ReleaseState,
+    ReleaseStatus,
+    decode_release_state,
+    encode_release_states,
+)
+
+MANIFEST = Manifest((WorkflowEntry("a", "a.py"),))
+ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
+FIRST, SECOND, THIRD = (bytes([number]) * 32 for number in (1, 2, 3))
+DELAY_S = 100
+
+
+def delay_end(record: Record, now: int) -> int | None:
+    hold = policy.hold(record, None, DELAY_S, now)
+    return None if hold is None else hold.until
+
+
+def reviewable(announced_at: int, now: int, absent_s: float | None = None) -> Record:
+    return policy.downloaded(policy.observe(None, announced_at, now, absent_s, DELAY_S), MANIFEST, now)
+
+
+@pytest.mark.parametrize(
+    ("decision", "delay_s", "now", "expected"),
+    [
+        (None, DELAY_S, 1_099, ReleaseStatus.WAITING_FOR_DELAY),
+        (None, DELAY_S, 1_100, None),
+        (None, 0, 1_000, None),
+        (None, None, 10**9, ReleaseStatus.WAITING_FOR_APPROVAL),
+        (Decision.APPROVED, None, 1_000, None),
+        (Decision.APPROVED, DELAY_S, 1_000, None),
+        (Decision.REJECTED, 0, 10**9, ReleaseStatus.REJECTED),
+    ],
+)
+def test_decision_overrides_delay(
+    decision: Decision | None, delay_s: int | None, now: int, expected: ReleaseStatus | None
+) -> None:
+    hold = policy.hold(reviewable(1_000, 1_000), decision, delay_s, now)
+    assert (hold and hold.status) == expected
+
+
+def test_new_agent_accepts_an_old_release_at_once() -> None:
+    assert delay_end(policy.observe(None, 1_000, 5_000, None, DELAY_S), 5_000) is None
+
+
+def test_reorg_cannot_shorten_the_delay() -> None:
+    record = reviewable(1_000, 1_002, absent_s=3)
+    assert delay_end(policy.observe(record, 950, 1_010, 3, DELAY_S), 1_010) >= 1_100
+    assert delay_end(policy.observe(record, 1_050, 1_050, 3, DELAY_S), 1_050) == 1_150
+    assert delay_end(reviewable(500, 1_003, absent_s=3), 1_003) == 1_100, "revealed in an old block"
+
+
+def test_lagging_endpoint_does_not_restart_the_delay() -> None:
+    assert delay_end(policy.observe(reviewable(1_000, 1_000), 1_000, 9_000, 3, DELAY_S), 9_000) is None
+
+
+def test_withheld_bundle_extends_the_delay() -> None:
+    record = policy.observe(None, 1_000, 1_000, 3, DELAY_S)
+    assert delay_end(record, 5_000) == 5_100
+    record = policy.downloaded(record, MANIFEST, 5_000)
+    assert (delay_end(record, 5_099), delay_end(record, 5_100)) == (5_100, None)
+
+
+def test_failure_and_missing_secret_hide_readiness() -> None:
+    loaded = replace(reviewable(1, 1), has_loaded=True)
+    assert policy.accepted_state(loaded, (), False).is_ready
+    assert policy.accepted_state(loaded, ("A", "B"), False) == ReleaseState(ReleaseStatus.MISSING_SECRET, "A, B")
+    failed = replace(loaded, failure=(Reason.WHEEL_INVALID, "Bad."))
+    assert policy.accepted_state(failed, (), True) == ReleaseState(ReleaseStatus.FAILED, "wheel_invalid: Bad.")
+
+
+def test_backoff_doubles_up_to_a_limit() -> None:
+    assert [policy.retry_after_s(Reason.INDEX_UNREACHABLE, count) for count in (1, 2, 10**6)] == [2, 4, 600]
+    assert policy.retry_after_s(Reason.BUNDLE_UNAVAILABLE, 10**6) == 30
+
+
+def test_eviction_takes_old_installations_before_bundles_and_spares_releases_in_use() -> None:
+    installed, bundles = dict.fromkeys((FIRST, SECOND, THIRD), 100), dict.fromkeys((FIRST, SECOND, THIRD), 10)
+    assert policy.evictions([SECOND, THIRD], installed, bundles, 3, 330) == ([], [])
+    assert policy.evictions([SECOND, THIRD], installed, bundles, 2, 330) == ([SECOND], [])
+    assert policy.evictions([SECOND, THIRD], installed, bundles, 3, 125) == ([SECOND, THIRD], [SECOND])
+
+
+def test_states_round_trip_per_creator() -> None:
+    waiting = ReleaseState(ReleaseStatus.WAITING_FOR_DELAY, 'a "b"', 2_000_000_000)
+    notes = encode_release_states({ALICE: {FIRST: waiting, SECOND: ReleaseState(ReleaseStatus.READY)}})
+    assert decode_release_state(notes, ALICE, FIRST) == waiting
+    assert decode_release_state(notes, ALICE, SECOND).is_ready
+    assert decode_release_state(notes, ALICE, THIRD).status is ReleaseStatus.UNKNOWN
+    assert decode_release_state(notes, BOB, SECOND).status is ReleaseStatus.NOT_ACCEPTED
+
+
+def test_one_creators_flood_leaves_room_for_the_others() -> None:
+    failed = ReleaseState(ReleaseStatus.FAILED, '"' * 5_000)
+    flood = {number.to_bytes(32): failed for number in range(64)}
+    states = {Address(number.to_bytes(20)): flood for number in range(255)}
+    notes = encode_release_states(states | {BOB: {FIRST: ReleaseState(ReleaseStatus.READY)}})
+    assert sum(len(key) + len(value) for key, value in notes.items()) <= MAX_METADATA_BYTES
+    assert decode_release_state(notes, BOB, FIRST).is_ready
+    assert decode_release_state(notes, Address(bytes(20)), bytes(32)).status is ReleaseStatus.FAILED
+
+
+@pytest.mark.parametrize("entry", ["", "[" * 10**5, "7", '["ready"]', '["odd","",null]', '["ready","",1e999]'], ids=len)
+def test_malformed_state_is_unknown(entry: str) -> None:
+    notes = {KEY_PREFIX + ALICE.hex(): f'{{"{FIRST.hex()}":{entry}}}'}
+    assert decode_release_state(notes, ALICE, FIRST).status is ReleaseStatus.UNKNOWN
