@@ -35,13 +35,15 @@ def release(
 ) -> Bundle:
     """Return a bundle whose handler returns `name`, unless `code` replaces the workflow."""
     manifest = Manifest((WorkflowEntry("sample", "workflow.py"),), hosts, secrets, dependencies)
-    return pack_bundle(manifest, {"workflow.py": (code or source(repr(name.encode()), hosts, secrets)).encode()})
+    return pack_bundle(
+        manifest, {"workflow.py": (code or source(repr(name.encode()), hosts, secrets)).encode()}
+    )
 
 
 def definition(bundle: Bundle | None) -> WorkflowDefinition:
     """Return the sample workflow's definition for a release, or for a local file."""
     names: dict = {}
-    exec(source("b''"), names)  # noqa: S102
+    exec(source("b''"), names)
     return with_release(names["workflow"].compile(), bundle and bundle.digest)
 
 

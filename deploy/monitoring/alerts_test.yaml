@@ -48,6 +48,32 @@ tests:
               summary: "agent-2 is not ready: its check `phases` fails."
               description: "Run `hourglass health URL` to see the cause and how to fix it."
 
+  - name: releases that await review or cannot run
+    interval: 1m
+    input_series:
+      - series: hourglass_agent_releases{instance="agent-1", creator="0x01", state="waiting_for_delay"}
+        values: "2x20"
+      - series: hourglass_agent_releases{instance="agent-1", creator="0x01", state="ready"}
+        values: "3x20"
+      - series: hourglass_agent_releases{instance="agent-1", creator="0x02", state="missing_secret"}
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: HourglassReleaseWaits
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", state: waiting_for_delay}
+            exp_annotations:
+              summary: "2 releases of 0x01 await review on agent-1."
+              description: "`hourglass agent releases` lists them with their new permissions. Review each with `hourglass agent review`, then approve or reject it. With a delay, a release that you do not reject is accepted."
+      - {eval_time: 2m, alertname: HourglassReleaseFails, exp_alerts: []}
+      - eval_time: 10m
+        alertname: HourglassReleaseFails
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: agent-1, creator: "0x02", state: missing_secret}
+            exp_annotations:
+              summary: "1 accepted releases of 0x02 cannot run on agent-1."
+              description: "`hourglass doctor` shows the cause, such as a missing secret or wheel. If only the creator can fix a release, reject it to end this alert."
+
   - name: stake that signs is close to the threshold before it is missed
     interval: 1m
     input_series:

@@ -66,6 +66,17 @@ def phase(
 
 
 @app.command()
+def releases(
+    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    count: Annotated[int, typer.Option(min=1, max=64, help="Number of releases to publish.")] = 20,
+    output: Output = Format.table,
+) -> None:
+    """Measure the time from publishing a release to a ready quorum, and an agent's memory for idle releases."""
+    measure = _import_benchmark("releases").measure
+    _run_and_show(output, "Releases", "Publishing releases on a local network", measure(operators, count))
+
+
+@app.command()
 def answers(
     operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "5,64,1024",
     runs: Annotated[int, typer.Option(min=1, help="Number of phases to measure per operator set size.")] = 20,

@@ -76,7 +76,9 @@ class World:
             Announcement(creator, "sample", bundle.digest, len(bundle.data), (), ChainTime(self.now))
         )
 
-    def config(self, creators: tuple[Address, ...] = (ALICE,), idle_s: float = 300, **settings: Any) -> ReleasesConfig:
+    def config(
+        self, creators: tuple[Address, ...] = (ALICE,), idle_s: float = 300, **settings: Any
+    ) -> ReleasesConfig:
         return ReleasesConfig(
             directory=self.directory / "releases",
             creators=[{"address": str(creator), "delay_s": 0} | settings for creator in creators],
@@ -88,7 +90,9 @@ class World:
     @asynccontextmanager
     async def agent(self, *creators: Address, **settings: Any) -> AsyncIterator[None]:
         sources = Sources(self, self.head_time, lambda creator: ConfinedRuntime(creator, self.store, {}, ()))
-        async with ReleaseManager.open(self.config(creators or (ALICE,), **settings), sources) as self.manager:
+        async with ReleaseManager.open(
+            self.config(creators or (ALICE,), **settings), sources
+        ) as self.manager:
             yield
 
     @property
@@ -114,7 +118,9 @@ class World:
         async with asyncio.timeout(TIMEOUT_S):
             while True:
                 try:
-                    return await self.manager.performer(ReleaseId(creator, bundle.digest)).perform(work, TIMEOUT_S)
+                    return await self.manager.performer(ReleaseId(creator, bundle.digest)).perform(
+                        work, TIMEOUT_S
+                    )
                 except HandlerError as error:
                     if error.reason is not Reason.RELEASE_STARTING:
                         return error.reason

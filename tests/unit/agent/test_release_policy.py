@@ -77,9 +77,13 @@ def test_withheld_bundle_extends_the_delay() -> None:
 def test_failure_and_missing_secret_hide_readiness() -> None:
     loaded = replace(reviewable(1, 1), has_loaded=True)
     assert policy.accepted_state(loaded, (), False).is_ready
-    assert policy.accepted_state(loaded, ("A", "B"), False) == ReleaseState(ReleaseStatus.MISSING_SECRET, "A, B")
+    assert policy.accepted_state(loaded, ("A", "B"), False) == ReleaseState(
+        ReleaseStatus.MISSING_SECRET, "A, B"
+    )
     failed = replace(loaded, failure=(Reason.WHEEL_INVALID, "Bad."))
-    assert policy.accepted_state(failed, (), True) == ReleaseState(ReleaseStatus.FAILED, "wheel_invalid: Bad.")
+    assert policy.accepted_state(failed, (), True) == ReleaseState(
+        ReleaseStatus.FAILED, "wheel_invalid: Bad."
+    )
 
 
 def test_backoff_doubles_up_to_a_limit() -> None:
@@ -113,7 +117,9 @@ def test_one_creators_flood_leaves_room_for_the_others() -> None:
     assert decode_release_state(notes, Address(bytes(20)), bytes(32)).status is ReleaseStatus.FAILED
 
 
-@pytest.mark.parametrize("entry", ["", "[" * 10**5, "7", '["ready"]', '["odd","",null]', '["ready","",1e999]'], ids=len)
+@pytest.mark.parametrize(
+    "entry", ["", "[" * 10**5, "7", '["ready"]', '["odd","",null]', '["ready","",1e999]'], ids=len
+)
 def test_malformed_state_is_unknown(entry: str) -> None:
     notes = {KEY_PREFIX + ALICE.hex(): f'{{"{FIRST.hex()}":{entry}}}'}
     assert decode_release_state(notes, ALICE, FIRST).status is ReleaseStatus.UNKNOWN

@@ -1,0 +1,94 @@
+"""Measures the time from publishing a release to a ready quorum, and the memory that idle releases add to an agent."""
+
+import asyncio
+import io
+import statistics
+import time
+from contextlib import redirect_stderr, suppress
+from pathlib import Path
+from typing import Any
+
+from agent.releases.config import ReleasesConfig
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.progress import update_progress
+from hourglass.cli.common.sending import Payer, quiet_payer
+from hourglass.cli.release.publishing import publish_project
+from hourglass.cli.release.switching import SwitchOptions
+from hourglass.devtools.bench.network import WEIGHTS
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.releases.limits import MIB
+from agent.sandbox.quota import read_usage
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
+
+WORKFLOW = """\
+from hourglass import Context, Workflow
+
+workflow = Workflow("bench-release")
+
+
+@workflow.immediate(operator_set=1, threshold="66.67%", timeout=600)
+async def number(ctx: Context) -> int:
+    return {number}
+"""
+IDLE_S = 10.0
+"""Shorter than the default, so that the benchmark need not wait five minutes. All other settings are the defaults."""
+POLL_INTERVAL_S = ReleasesConfig.model_fields["poll_interval_s"].default
+TIMEOUT_S = 120.0
+
+
+async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
+    """Publish releases one after another, and return one row per figure. Raises ConfigError if one is never ready."""
+    if not Path("/proc/self/stat").exists():
+        raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "Releases run only on Linux.")
+    setting = {"poll_interval_s": POLL_INTERVAL_S, "idle_s": IDLE_S}
+    plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], (), releases=setting) for n in range(operators))
+    with temporary_folder() as folder:
+        async with (
+            start_local(NetworkPlan(plans)) as network,
+            quiet_payer(load_network(network.network_file)) as payer,
+        ):
+            agents = [node.process.pid or 0 for node in network.agents]
+            await asyncio.sleep(POLL_INTERVAL_S)
+            before = [_resident_mib(pid) for pid in agents]
+            seconds = []
+            for number in range(releases):
+                seconds.append(await _publish(payer, folder / str(number), number))
+                update_progress(number + 1, releases)
+            warm = [_resident_mib(pid) - base for pid, base in zip(agents, before, strict=True)]
+            await asyncio.sleep(IDLE_S + 3 * POLL_INTERVAL_S)
+            idle = [_resident_mib(pid) - base for pid, base in zip(agents, before, strict=True)]
+    return [
+        _row("publish to ready quorum and registration (s)", seconds),
+        _row("agent without releases (MiB)", before),
+        _row(f"added by {releases} releases, the latest still running (MiB)", warm),
+        _row(f"added by {releases} idle releases (MiB)", idle),
+    ]
+
+
+async def _publish(payer: Payer, project: Path, number: int) -> float:
+    """Return the seconds that `hourglass release publish` takes, without the interpreter's start."""
+    project.mkdir()
+    (project / "hourglass.yaml").write_text("workflows: [workflow.py]\n", "utf-8")
+    (project / "workflow.py").write_text(WORKFLOW.format(number=number), "utf-8")
+    started = time.perf_counter()
+    with redirect_stderr(io.StringIO()) as notes:
+        switch = await publish_project(payer, project, SwitchOptions(timeout_s=TIMEOUT_S))
+    if not switch.registrations:
+        raise ConfigError(Reason.QUORUM_NOT_REACHED, notes.getvalue())
+    return time.perf_counter() - started
+
+
+def _resident_mib(agent: int) -> float:
+    """Return the resident memory of an agent and its child processes. Shared pages count once for each process."""
+    total = read_usage(agent).resident_bytes
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            if int(stat.read_bytes().rpartition(b")")[2].split()[1]) == agent:
+                total += read_usage(int(stat.parent.name)).resident_bytes
+    return total / MIB
+
+
+def _row(figure: str, values: list[float]) -> dict[str, Any]:
+    summary = {"min": min(values), "median": statistics.median(values), "max": max(values)}
+    return {"figure": figure} | {name: round(value, 1) for name, value in summary.items()}
