@@ -44,7 +44,9 @@ def apply(folder: Path, block: str) -> None:
 @pytest.mark.soak
 async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) -> None:
     accept, with_secret = blocks(GUIDE, "yaml")
-    doctor, listing, review, approve, reject = (line for block in blocks(GUIDE, "sh") for line in block.splitlines())
+    doctor, listing, review, approve, reject = (
+        line for block in blocks(GUIDE, "sh") for line in block.splitlines()
+    )
     first, second = release("first"), release("second", ("api.example.com",), ("LLM_KEY",))
     (tmp_path / "local.py").write_text(source("b'local'"))
     plans = (
@@ -100,7 +102,9 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
         await publish(first)
         execution = await execute(first)
         await refused(execution, {"reviewer": "release_delayed", "local-only": "creator_not_accepted"})
-        why = await asyncio.to_thread(shell.run, "why", f"0x{execution.hex()}", "--network", str(network.network_file))
+        why = await asyncio.to_thread(
+            shell.run, "why", f"0x{execution.hex()}", "--network", str(network.network_file)
+        )
         assert "review delay" in why.stdout, why.stdout + why.stderr
         await run(approve)
         assert await driver.until_ended(execution) is ExecutionStatus.COMPLETED

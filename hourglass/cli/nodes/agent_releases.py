@@ -68,8 +68,8 @@ async def review(
     diff = diff_bundles(old, new)
     if output is Format.json:
         fields = {
-            "compared_with": old and f"0x{old.digest.hex()}",
-            "new_permissions": new_permissions(old and old.manifest, new.manifest),
+            "compared_with": None if old is None else f"0x{old.digest.hex()}",
+            "new_permissions": new_permissions(old, new),
             "summary": diff.summary(),
             "patch": diff.patch,
             "is_truncated": diff.is_truncated,
@@ -148,13 +148,13 @@ async def _compare(
 async def _bundles(release: KnownRelease, bundles: Bundles) -> tuple[Bundle | None, Bundle]:
     new = await bundles.get(release, release.announcement)
     try:
-        return release.baseline and await bundles.get(release, release.baseline), new
+        return None if release.baseline is None else await bundles.get(release, release.baseline), new
     except HourglassError:
         return None, new  # everything is then shown as new
 
 
 def _verdict(release: KnownRelease, old: Bundle | None, new: Bundle) -> str:
-    added = new_permissions(old and old.manifest, new.manifest)
+    added = new_permissions(old, new)
     return "\n".join(
         (
             f"Release 0x{new.digest.hex()}",
@@ -200,7 +200,7 @@ async def _row(release: KnownRelease, bundles: Bundles) -> dict[str, Any]:
     if release.state.status in WAITING:
         try:
             old, new = await _bundles(release, bundles)
-            row["new_permissions"] = new_permissions(old and old.manifest, new.manifest)
+            row["new_permissions"] = new_permissions(old, new)
         except HourglassError as error:
             row["detail"] = f"{error.reason.code}: {error.detail}"
     return row

@@ -85,13 +85,14 @@ def _evaluate(
     return known
 
 
-def new_permissions(old: Manifest | None, new: Manifest) -> list[str]:
+def new_permissions(old: Bundle | None, new: Bundle) -> list[str]:
     """Return the hosts, secrets and dependencies that `new` adds. A dependency with other hashes counts as new."""
-    hosts, secrets, dependencies = ((), (), ()) if old is None else (old.hosts, old.secrets, old.dependencies)
+    asked = new.manifest
+    granted = Manifest(asked.workflows) if old is None else old.manifest
     return [
-        *(f"host {host}" for host in new.hosts if host not in hosts),
-        *(f"secret {name}" for name in new.secrets if name not in secrets),
-        *(f"dependency {dependency}" for dependency in new.dependencies if dependency not in dependencies),
+        *(f"host {host}" for host in asked.hosts if host not in granted.hosts),
+        *(f"secret {name}" for name in asked.secrets if name not in granted.secrets),
+        *(f"dependency {locked}" for locked in asked.dependencies if locked not in granted.dependencies),
     ]
 
 

@@ -3,12 +3,14 @@
 import asyncio
 import io
 import statistics
+import sys
 import time
 from contextlib import redirect_stderr, suppress
 from pathlib import Path
 from typing import Any
 
 from agent.releases.config import ReleasesConfig
+from agent.sandbox.quota import read_usage
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.progress import update_progress
 from hourglass.cli.common.sending import Payer, quiet_payer
@@ -18,7 +20,6 @@ from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB
-from agent.sandbox.quota import read_usage
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 
 WORKFLOW = """\
@@ -39,10 +40,12 @@ TIMEOUT_S = 120.0
 
 async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     """Publish releases one after another, and return one row per figure. Raises ConfigError if one is never ready."""
-    if not Path("/proc/self/stat").exists():
+    if sys.platform != "linux":
         raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "Releases run only on Linux.")
     setting = {"poll_interval_s": POLL_INTERVAL_S, "idle_s": IDLE_S}
-    plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], (), releases=setting) for n in range(operators))
+    plans = tuple(
+        OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], (), releases=setting) for n in range(operators)
+    )
     with temporary_folder() as folder:
         async with (
             start_local(NetworkPlan(plans)) as network,
@@ -66,11 +69,15 @@ async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     ]
 
 
-async def _publish(payer: Payer, project: Path, number: int) -> float:
-    """Return the seconds that `hourglass release publish` takes, without the interpreter's start."""
+def _write_project(project: Path, number: int) -> None:
     project.mkdir()
     (project / "hourglass.yaml").write_text("workflows: [workflow.py]\n", "utf-8")
     (project / "workflow.py").write_text(WORKFLOW.format(number=number), "utf-8")
+
+
+async def _publish(payer: Payer, project: Path, number: int) -> float:
+    """Return the seconds that `hourglass release publish` takes, without the interpreter's start."""
+    _write_project(project, number)
     started = time.perf_counter()
     with redirect_stderr(io.StringIO()) as notes:
         switch = await publish_project(payer, project, SwitchOptions(timeout_s=TIMEOUT_S))
