@@ -63,9 +63,8 @@ async def open_performer(
                 Reason.INVALID_CONFIG, "Only one task handler is allowed, but several `workflows` have one."
             )
         # Build a routing chain. The last performer in the chain receives the TaskMailbox tasks.
-        performer: Performer = (
-            grpc_performer if grpc_performer is not None else (*with_task_handler, *pythons, NoPerformer())[0]
-        )
+        candidates: list[Performer] = [*with_task_handler, *pythons, NoPerformer()]
+        performer = grpc_performer if grpc_performer is not None else candidates[0]
         for python in pythons:
             if python is not performer:
                 performer = RoutingPerformer(python, performer)
