@@ -162,5 +162,5 @@ async def test_handlers_use_the_egress_policy(served: tuple[int, subprocess.Pope
         return web.Response(text=f"key matches: {request.headers['X-API-Key'] == 'key-5d1c07e9'}")
 
     async with listening(web.get("/", check_key)) as url:
-        request = TaskRequest(task_id=bytes(32), payload=url.encode()).SerializeToString()
+        request = TaskRequest(task_id=b"0x" + b"ab" * 32, payload=url.encode()).SerializeToString()
         assert b"key matches: True" in await asyncio.to_thread(ask, served[0], EXECUTE_TASK, request)
