@@ -55,8 +55,10 @@ class ChainReads:
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
+        # Count the calldata first, so that a handler cannot send the endpoint more than the limit.
+        self._count_bytes(len(data))
         result = await self._read(partial(self.point.chain.call_at, to, data))
-        self._count_bytes(len(data) + len(result))
+        self._count_bytes(len(result))
         return result
 
     async def balance(self, account: Address) -> int:
