@@ -117,6 +117,10 @@ def exported(name: str) -> str:
     deterministic: the compiler appends no metadata, and the ABI keeps the compiler's order.
     """
     artifact = _artifact(name)
+    if artifact["bytecode"]["object"] == "0x":
+        raise ValueError(
+            f"{name}'s artifact has no code: another contract has its name, or contracts/out is stale."
+        )
     abi = list(artifact["abi"])
     for other in CALLED_THROUGH.get(name, ()):
         abi += [entry for entry in _artifact(other)["abi"] if entry["type"] in {"function", "event", "error"}]

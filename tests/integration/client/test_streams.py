@@ -233,3 +233,8 @@ async def test_value_carries_the_gas_allowance_for_its_absent_operators(absent: 
     async with telling(proof_at(1, signers=range(len(samples.OPERATORS) - absent))) as (streams, _):
         (value,) = streams.latest.values()
     assert value.certificate_gas == absent * NON_SIGNER_LIMIT
+
+
+async def test_a_value_of_another_version_is_rejected() -> None:
+    with pytest.raises(RefusedError, match="from version 1 of the workflow, not 2"):
+        await checks_of(replace(WORKFLOW, version=2)).check(proof_at(1))

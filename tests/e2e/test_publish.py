@@ -1,0 +1,251 @@
+"""Publish, upgrade and roll back on real processes, while a one-second stream and long executions run."""
+
+import asyncio
+import json
+import re
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import dataclass, field
+from itertools import groupby, pairwise
+from pathlib import Path
+from typing import Any
+
+import pytest
+from commands import refusal, run
+from local_network_driver import LocalNetworkDriver
+
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import load_network
+from hourglass.client import Client
+from hourglass.client.execution import Execution
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.stream_feed import read_feed
+from hourglass.project.workflow_files import load_workflow
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.workflow import abi
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+pytestmark = pytest.mark.timeout(600)
+
+SOURCE = """
+from hourglass import Context, Workflow, moved_by, price_above
+
+ticker, escrow = Workflow("ticker"), Workflow("escrow")
+ticker.every("@daily", overlap="start")
+
+
+@ticker.continuous(operator_set=1, threshold="66.67%", timeout="1h", interval="1s", keep="latest"{feed})
+async def price(ctx: Context) -> int:
+    return {code}
+
+
+@escrow.conditional(operator_set=1, threshold="66.67%", timeout="1h", when=price_above(0), triggered_by="source")
+async def settle(ctx: Context) -> int:
+    return {code}
+"""
+PRICE_DATA = abi.encode(["uint256"], [1])
+
+
+@dataclass
+class Author:
+    """An author whose project folder no operator can see, with an application that holds the first source."""
+
+    play: LocalNetworkDriver
+    client: Client
+    folder: Path
+    ticker: Workflow
+    escrow: Workflow
+    values: list[tuple[int, int]] = field(default_factory=list)
+    """The time and value of everything that the application has read from the stream."""
+
+    def write(self, code: int, feed: str = "") -> None:
+        options = f', deliver_to="{feed}", deliver_when=moved_by("1%", or_older_than="1h")' if feed else ""
+        (self.folder / "workflow.py").write_text(SOURCE.format(code=code, feed=options))
+
+    async def run(self, *arguments: str) -> Any:
+        network = "--network", str(self.play.network.network_file)
+        return await asyncio.to_thread(run, *arguments, *network, cwd=self.folder)
+
+    async def ask(self, *arguments: str, code: int = 0) -> Any:
+        finished = await self.run(*arguments, "-o", "json")
+        assert finished.returncode == code, finished.stdout + finished.stderr
+        return json.loads(finished.stdout)
+
+    async def read_stream(self) -> None:
+        async with aclosing(self.client.stream(self.ticker, self.ticker.phases[0])) as updates:
+            async for update in updates:
+                self.values.append((int(update.time.timestamp()), update.value))
+
+    async def until_streaming(self, code: int) -> None:
+        async def has_arrived() -> bool:
+            return [value for _, value in self.values[-2:]] == [code, code]
+
+        await self.play.until(f"values from code {code}", has_arrived)
+
+    async def settle(self, execution: Execution) -> Any:
+        await execution.trigger(self.escrow.phases[0], PRICE_DATA)
+        return await execution.result(self.escrow.phases[0], timeout_s=120)
+
+    async def status(self, execution: str) -> ExecutionStatus:
+        view = await self.play.chain.execution(ExecutionId(bytes.fromhex(execution[2:])))
+        assert view is not None
+        return view.status
+
+
+@asynccontextmanager
+async def author_on(folder: Path, *operators: OperatorPlan, secured: bool = False) -> AsyncIterator[Author]:
+    project, application = folder / "project", folder / "application.py"
+    project.mkdir()
+    (project / "hourglass.yaml").write_text("workflows: [workflow.py:ticker, workflow.py:escrow]\n")
+    application.write_text(SOURCE.format(code=0, feed=""))
+    ticker, escrow = (load_workflow(f"{application}:{name}") for name in ("ticker", "escrow"))
+    async with start_local(NetworkPlan(operators, operator_sets=(1,), secured=secured)) as network:
+        config, secret = load_network(network.network_file), network.deployment.admin.secret
+        address = config.chain.rpc_url, config.chain.state_machine
+        async with (
+            EvmChain.connect(config.chain) as chain,
+            Client(*address, secret, aggregators=config.aggregators, poll_interval_s=0.2) as client,
+        ):
+            author = Author(LocalNetworkDriver(network, chain, config), client, project, ticker, escrow)
+            author.write(1)
+            yield author
+
+
+def accepting(*stakes: int) -> list[OperatorPlan]:
+    return [OperatorPlan(f"operator-{n}", stake, (), releases={}) for n, stake in enumerate(stakes, 1)]
+
+
+@pytest.mark.parametrize(
+    ("stakes", "max_step_s"),
+    # A machine that is busy with other tests misses some ticks, with or without a handover.
+    [((1,), 20), pytest.param((30, 25, 20, 15, 10), 1, marks=pytest.mark.soak)],
+    ids=["short", "no-missed-tick"],
+)
+async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
+    tmp_path: Path, stakes: tuple[int, ...], max_step_s: int
+) -> None:
+    async with author_on(tmp_path, *accepting(*stakes)) as author:
+        client, pids = author.client, [node.process.pid for node in author.play.network.agents]
+        first = await author.ask("release", "publish", "--trigger-source", str(author.play.admin.address))
+        on_first = await client.execute(author.escrow, release=first["digest"])
+        await client.execute(author.ticker)
+        reader = asyncio.create_task(author.read_stream())
+        await author.until_streaming(1)
+
+        author.write(2)
+        second = await author.ask("release", "publish")
+        await author.until_streaming(2)
+        on_second = await client.execute(author.escrow)
+        with pytest.raises(ConfigError, match="does not run release"):
+            await client.execute(author.escrow, release=first["digest"])
+        with pytest.raises(ConfigError, match="is a release"):
+            await client.register(author.escrow)
+        assert await author.settle(on_first) == 1
+
+        shutil.rmtree(author.folder)
+        author.folder.mkdir()
+        back = await author.ask("release", "rollback")
+        await author.until_streaming(1)
+        assert await author.settle(on_second) == 2
+        assert await author.settle(await client.execute(author.escrow)) == 1
+        reader.cancel()
+
+        assert back["digest"] == first["digest"] != second["digest"]
+        assert [row["version"] for row in back["workflows"]] == [3, 3]
+        (upgraded,), (restored,) = second["streams"], back["streams"]
+        assert restored["execution"] == upgraded["replacement"]
+        executions = upgraded["execution"], restored["execution"], restored["replacement"]
+        assert [(await author.status(each)).name for each in executions] == [
+            "CANCELLED",
+            "CANCELLED",
+            "RUNNING",
+        ]
+        assert [node.process.pid for node in author.play.network.agents] == pids
+    assert [value for value, _ in groupby(value for _, value in author.values)] == [1, 2, 1]
+    steps = [later - earlier for (earlier, _), (later, _) in pairwise(author.values)]
+    assert 1 <= min(steps) <= max(steps) <= max_step_s, author.values
+
+
+@pytest.mark.soak
+async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a_change(
+    tmp_path: Path,
+) -> None:
+    reviewing = OperatorPlan("reviewer", 40, (), releases={"creators": [{"delay_s": 3_600}]})
+    async with author_on(
+        tmp_path,
+        *accepting(50),
+        reviewing,
+        OperatorPlan("other", 10, (), releases={"creators": []}),
+        secured=True,
+    ) as author:
+        waiting = await author.run("release", "publish", "--timeout", "8s")
+        assert waiting.returncode == 4, waiting.stderr
+        assert re.search(r"On chain \d+: announce\(ticker, \d+\) of 0x", waiting.stderr)
+        assert await author.play.chain.latest_workflow(author.play.admin.address, "ticker") is None
+        shown = " ".join((await author.run("release", "status")).stdout.split())
+        assert "not registered ✗ 50 % of operator set 1 is ready (66.67 % needed)" in shown
+        assert "reviewer: waits for its review delay until" in shown
+        assert "other: does not accept this creator's releases" in shown
+        assert not (await author.ask("release", "publish", "--no-wait"))["registered"]
+
+        await author.play.network.anvil.increase_time(3_700)
+        published = await author.ask("release", "publish")
+        nonce = await author.play.chain.next_nonce(author.play.admin.address)
+        assert not any(row["new"] for row in (await author.ask("release", "publish"))["workflows"])
+        assert (await author.ask("workflow", "register", "workflow.py:ticker"))["version"] == 1
+        assert await author.play.chain.next_nonce(author.play.admin.address) == nonce
+        assert "90.0 % of the stake" in str(await author.ask("workflow", "validate", "workflow.py:ticker"))
+        assert "no earlier release" in refusal(await author.run("release", "rollback"))
+        assert "latest version" in refusal(
+            await author.run("release", "withdraw", published["digest"], "--yes")
+        )
+
+        author.write(2)
+        assert "but this source builds" in refusal(
+            await author.run("workflow", "register", "workflow.py:ticker")
+        )
+        report = await author.ask("workflow", "validate", "workflow.py:ticker")
+        assert {"nobody_serves"} == {row["rule"] for row in report["findings"]} & {"nobody_serves", "served"}
+        pending = (await author.ask("release", "publish", "--no-wait"))["digest"]
+        assert [row["digest"] for row in await author.ask("release", "list")] == [
+            pending,
+            published["digest"],
+        ]
+        assert "has not been registered" in refusal(await author.run("release", "rollback", pending[:12]))
+        await author.ask("release", "withdraw", pending[:12], "--yes")
+        assert len(await author.ask("release", "list")) == 1
+        assert (await author.ask("workflow", "register", "workflow.py:ticker", "--without-release"))[
+            "version"
+        ] == 2
+
+
+@pytest.mark.soak
+async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_path: Path) -> None:
+    async with author_on(tmp_path, *accepting(1, 1)) as author:
+        (schedule,) = (await author.ask("release", "publish", "--deposit", "1"))["schedules"]
+        feed = (await author.ask("deploy", "stream-feed", "ticker", "--decimals", "0"))["feed"]
+        await author.ask("schedule", "run-now", schedule["schedule"])
+
+        async def until_feed_has(code: int) -> None:
+            async def has_arrived() -> bool:
+                return (await read_feed(author.play.chain, Address.parse(feed))).latest.price == code
+
+            await author.play.until(f"{code} in the feed", has_arrived)
+
+        for code in (2, 3):
+            author.write(code, feed)
+            published = await author.ask("release", "publish", "--deposit", "1")
+            assert [row["schedule"] for row in published["schedules"]] == [schedule["schedule"]]
+            await until_feed_has(code)
+        (moved,) = (await author.ask("release", "rollback"))["streams"]
+        await until_feed_has(2)
+        view = await author.play.chain.execution(ExecutionId(bytes.fromhex(moved["replacement"][2:])))
+        assert view is not None
+        assert str(view.initiator) == schedule["schedule"]
+        again = await author.ask("release", "rollback")
+        assert ([row["new"] for row in again["workflows"]], again["streams"]) == ([False, False], [])
+        (row,) = await author.ask("status", moved["replacement"])
+        assert row["release"] == again["digest"]
