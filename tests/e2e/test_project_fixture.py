@@ -1,0 +1,67 @@
+"""The `project_network` fixture compiles and runs an author's own Solidity."""
+
+from pathlib import Path
+
+import pytest
+from commands import PATIENCE_S
+from e2e.test_tutorial import TUTORIAL, Terminal
+from guides import ROOT, blocks
+
+from hourglass.cli.local.fixed_addresses import compile_if_changed
+from hourglass.errors import ConfigError
+
+AUTHORS_TEST = """
+import httpx
+import pytest
+
+from workflow import BOARD, oracle
+
+
+def price_api(request):
+    return httpx.Response(200, json={"price": 12.34})
+
+
+@pytest.mark.project_network(operators=2, http=price_api, schedules=True)
+async def test_board(project_network):
+    chain = project_network.chain
+    assert await chain.until(BOARD, "cents()(int256)") == 1234  # from the schedule's first execution
+    first = await chain.call(BOARD, "updatedAt()(uint64)")
+    assert await chain.call(BOARD, "born()(address)") == str(BOARD)  # written by the constructor
+    await project_network.advance("2m")
+    execution = await project_network.execute(oracle)
+    await execution.ended(timeout_s=60)
+    while await chain.call(BOARD, "updatedAt()(uint64)") == first:
+        pass
+    assert await chain.call(BOARD, "updatedAt()(uint64)") >= first + 120
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(10 * PATIENCE_S)
+def test_fixture_compiles_deploys_and_schedules_without_writing_addresses(tmp_path: Path) -> None:
+    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
+    terminal = Terminal(tmp_path)
+    for script in blocks(TUTORIAL, "sh")[1:3]:
+        terminal.run(script)
+    terminal.save_files(TUTORIAL)
+    contract = terminal.folder / "contracts" / "PriceBoard.sol"
+    source = contract.read_text("utf-8")
+    contract.write_text(
+        source.replace("    int256", "    address public born = address(this);\n    int256", 1)
+    )
+    (terminal.folder / "tests" / "test_board.py").write_text(AUTHORS_TEST, "utf-8")
+    assert "1 passed" in terminal.run("pytest tests/test_board.py")
+    assert not (terminal.folder / "addresses.json").exists()
+
+
+def test_stale_artifacts_are_never_used_silently(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src" / "Till.sol").write_text("contract Till {", "utf-8")
+    environment = Terminal(tmp_path).environment
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.warns(UserWarning, match=r"Till\.sol is newer than"):
+        compile_if_changed(tmp_path)
+    for name in ("PATH", "FOUNDRY_SOLC", "FOUNDRY_OFFLINE"):
+        monkeypatch.setenv(name, environment[name])
+    with pytest.raises(ConfigError, match=r"(?s)`forge build` failed.*Till\.sol"):
+        compile_if_changed(tmp_path)
