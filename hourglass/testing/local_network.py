@@ -295,14 +295,16 @@ def _build_agent(
     if plan.performer is not None:
         settings["performer"] = dict(plan.performer)
     if plan.releases is not None:
-        settings["releases"] = _releases_settings(network, folder, plan.releases)
+        settings["releases"] = _releases_settings(network, folder, plan.releases, settings["egress"])
     if network.second is not None:
         settings["chains"] = [network.second.agent_settings()]
     return LocalNode(plan.name, keys.account, _build_node_process(folder, plan.name, "agent", settings))
 
 
-def _releases_settings(network: LocalNetwork, folder: NodeFolder, given: Mapping[str, Any]) -> dict[str, Any]:
-    user = {"address": str(network.deployment.admin.address)}
+def _releases_settings(
+    network: LocalNetwork, folder: NodeFolder, given: Mapping[str, Any], egress: object
+) -> dict[str, Any]:
+    user = {"address": str(network.deployment.admin.address), "egress": egress}
     creators = [user | dict(creator) for creator in given.get("creators", [{"delay_s": 0}])]
     defaults = {"directory": str(folder.node_path / "releases"), "poll_interval_s": RELEASES_POLL_INTERVAL_S}
     return defaults | dict(given) | {"creators": creators}

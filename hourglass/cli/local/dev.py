@@ -146,7 +146,8 @@ def dev(
     """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
     Other commands run in this folder connect to the network automatically. In a project created by `hourglass new`, the
-    command first deploys the project's contracts, and starts scheduled workflows immediately.
+    command first deploys the project's contracts, and starts scheduled workflows immediately. The operators accept
+    your releases without a delay, so you can try `hourglass release publish`.
     """
     require_no_running_network()
     for option, port in (("--chain-port", chain_port), ("--bus-port", bus_port)):
@@ -181,6 +182,8 @@ def dev(
             _warn(f"Operators lack the secret {name}: pass --secret {name}=VALUE.")
         if settings.sandbox if sandbox is None else sandbox:
             resolved_plan = await with_sandbox(resolved_plan, folder, _warn)
+        accepting = (replace(operator, releases={"index": index}) for operator in resolved_plan.operators)
+        resolved_plan = replace(resolved_plan, operators=tuple(accepting))
         resolved_plan = replace(
             resolved_plan, chain_port=chain_port, bus_port=bus_port, block_s=block_time, chains=chains
         )
