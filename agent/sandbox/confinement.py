@@ -69,8 +69,8 @@ class Confinement:
         Raises:
             ConfigError: SANDBOX_EXPOSES_SECRET, if a readable path covers a protected one.
         """
-        own = (*script[:1], *self.readable, *self.import_paths)
-        readable = [*runtime_paths(), *(Path(path).absolute() for path in own)]
+        own = (*map(Path, script[:1]), *self.readable, *self.import_paths)
+        readable = [*runtime_paths(), *(path.absolute() for path in own)]
         require_not_exposed(self.protected, readable)
         policy = {
             "readable": list(map(str, readable)),

@@ -56,7 +56,9 @@ async def examined(
     name = "aggregator-1" if node is NodeType.aggregator else "operator-1"
     settings = yaml.safe_load((network.folder / name / "config.yaml").read_text("utf-8"))
     change(settings, network.folder)
-    return await run_checks(node, checked(node, settings))
+    # This network's agents run local workflows unconfined, so every one of them gets that warning.
+    findings = await run_checks(node, checked(node, settings))
+    return [finding for finding in findings if finding.reason is not Reason.HANDLERS_READ_KEYS]
 
 
 def checked(node: NodeType, settings: dict[str, Any]) -> Any:
@@ -71,15 +73,17 @@ def ills(findings: list[CheckResult]) -> list[CheckResult]:
 # ── Healthy ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-async def test_a_running_agent_that_is_well_is_an_a_for_programs_too(
+async def test_healthy_agent_is_warned_only_about_unconfined_handlers(
     network: LocalNetwork, tmp_path: Path
 ) -> None:
     file = network.folder / "operator-1" / "config.yaml"
     finished = await asyncio.to_thread(run, "doctor", "--config", str(file), "--json", cwd=tmp_path)
     assert finished.returncode == 0, finished.stdout + finished.stderr
     told = json.loads(finished.stdout)
-    assert told["grade"] == "A", told
-    assert {one["verdict"] for one in told["checks"]} == {"passes"}
+    assert told["grade"] == "B", told
+    assert [check["reason"] for check in told["checks"] if check["verdict"] != "passes"] == [
+        "handlers_read_keys"
+    ]
     assert "running" in next(one["seen"] for one in told["checks"] if one["check"] == "journal")
 
 
