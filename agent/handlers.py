@@ -10,7 +10,6 @@ from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
 from agent.releases.port import NoReleases, Releases
-from agent.releases.reporting import release_metadata
 from agent.stream_values import count_after, decode_stream_observations, encode_stream_observation
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
@@ -92,7 +91,7 @@ class Handlers:
 
     def bus_metadata(self) -> dict[str, str]:
         """Return the metadata that the agent advertises: the local definitions, and the states of releases."""
-        return release_metadata(self.releases) | self.files.bus_metadata()
+        return self.releases.bus_metadata() | self.files.bus_metadata()
 
     def _performer_for(self, snapshot: ChainSnapshot) -> Performer:
         """Return the release that the on-chain definition names, or else the operator's own code."""

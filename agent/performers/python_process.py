@@ -206,6 +206,10 @@ class PythonProcess:
             self.requests.transport.abort()
         self.responses_transport.close()
         await finish_log(self.output)
+        # The dispatcher normally does this, but it is cancelled if the performer closes while calls are running.
+        for future in self.pending.values():
+            if not future.done():
+                future.set_exception(HandlerError(self.failure_reason, "The worker process was stopped."))
 
 
 async def start_process(

@@ -142,7 +142,8 @@ class CreatorReleases:
         """The number of consecutive failures, and the loop time of the next attempt."""
         self._unchecked: set[bytes] = set()
         """Releases that loaded earlier, for example before a restart, and are loaded again to confirm it."""
-        self._logged: dict[bytes, ReleaseStatus] = {}
+        self.advertised: dict[bytes, ReleaseState] = {}
+        """The states after the policy was last applied. The object is replaced only when they change."""
         self._problems: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -318,7 +319,7 @@ class CreatorReleases:
                 self._stop_jobs()
                 self._read_secrets()
                 self._start_background_jobs()
-                self._log_changes()
+                self._advertise()
                 if not any(job.is_outdated for job in self._jobs):
                     await self._close_retired()
                 await self._tidy_folder()
@@ -375,13 +376,15 @@ class CreatorReleases:
             if hold is None:
                 if not record.has_loaded or record.failure is not None or digest in self._unchecked:
                     self._start_job(digest, runs_code=True)
-            elif record.secrets is None and hold.status is not ReleaseStatus.REJECTED:
+            elif hold.status in policy.WAITING and (
+                record.secrets is None or record.unreviewable_since is not None
+            ):
                 self._start_job(digest, runs_code=False)
 
-    def _log_changes(self) -> None:
+    def _advertise(self) -> None:
         states = self.states()
         for digest, state in states.items():
-            if state.status is not self._logged.get(digest):
+            if digest not in self.advertised or state.status is not self.advertised[digest].status:
                 self._log.info(
                     "a release changed its state",
                     project=self._announced[digest].project,
@@ -389,7 +392,8 @@ class CreatorReleases:
                     state=state.status.value,
                     detail=state.detail,
                 )
-        self._logged = {digest: state.status for digest, state in states.items()}
+        if states != self.advertised:
+            self.advertised = states
 
     async def _tidy_folder(self) -> None:
         if self._read_at is None:
@@ -397,7 +401,7 @@ class CreatorReleases:
         used_at = {
             digest: max(record.used_at, record.announced_at) for digest, record in self._records.items()
         }
-        await self._installer.evict(self.config, used_at, {job.digest for job in self._jobs})
+        await self._installer.evict(self.config, used_at, self._pinned())
         if (records := dict(self._records)) != self._saved:
             await self._installer.in_thread(self._installer.folder.write_records, records)
             self._saved = records
@@ -443,16 +447,15 @@ class CreatorReleases:
                 self._unchecked.discard(job.digest)
                 job.settled.set()
                 self._wake.set()
-                if not job.is_background or self._keep_warm(job):
-                    await asyncio.Future()
-                # The process is closing, so a call that arrives now needs a new one.
-                job.code, job.is_outdated = None, True
+                if job.is_background and not self._keep_warm(job):
+                    job.stop()
+                await asyncio.Future()
         except Exception as error:
             self._fail(job.digest, *self._describe(error))
 
     async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
         """Download the release, and install it if the job may run it."""
-        bundle = await self._installer.bundle(announcement, self._runtime.download)
+        bundle = await self._installer.bundle(announcement, self._runtime.download, self._room())
         self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest, self._now)
         self._read_secrets()
         if not job.runs_code:
@@ -460,8 +463,15 @@ class CreatorReleases:
             self._retries.pop(job.digest, None)
         if not job.runs_code or not self._is_allowed(job):
             return None
-        room = self._installer.room(self.config, {other.digest for other in self._jobs})
-        return await self._installer.install(bundle, self._shared.index, room)
+        return await self._installer.install(bundle, self._shared.index, self._room())
+
+    def _room(self) -> int:
+        return self._installer.room(self.config, self._pinned())
+
+    def _pinned(self) -> set[bytes]:
+        """Return the releases that are in use or await review. A creator must not be able to evict the latter."""
+        waiting = (digest for digest, state in self.states().items() if state.status in policy.WAITING)
+        return {*waiting, *(job.digest for job in self._jobs)}
 
     def _keep_warm(self, job: Job) -> bool:
         """Keep the latest release's process, which its creator is about to register. Return True if it is kept."""

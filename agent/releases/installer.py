@@ -21,7 +21,7 @@ from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, open_bundle, unpack
 from hourglass.releases.install import InstallLimits, install_dependencies
-from hourglass.releases.limits import MIB
+from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
 from hourglass.releases.manifest import Manifest
 from hourglass.releases.staging import STAGING_PREFIX
 
@@ -84,11 +84,14 @@ class Installer:
         """Find the releases on disk, and delete whatever an interrupted agent left incomplete."""
         self._bundles, self.installed = await self.in_thread(_scan, self.folder)
 
-    async def bundle(self, announcement: Announcement, download: Download) -> Bundle:
+    async def bundle(self, announcement: Announcement, download: Download, max_bytes: int) -> Bundle:
         """Return the bundle from disk, or download and save it. Raises HourglassError or OSError."""
         digest = announcement.digest
         bundle = await self.in_thread(self.folder.read_bundle, digest)
         if bundle is None:
+            # The download itself refuses a size beyond the format's limit, with a more specific reason.
+            if max_bytes < announcement.size <= MAX_BUNDLE_BYTES:
+                raise _no_room(announcement.size, max_bytes)
             bundle = await self.in_thread(open_bundle, await download(announcement), digest)
             self._bundles[digest] = len(bundle.data)
             await self.in_thread(write_atomically, self.folder.bundle_file(digest), bundle.data)
@@ -114,10 +117,7 @@ class Installer:
             await self._install_packages(installation, index, max_bytes)
             measured = await self.in_thread(seal.measure, installation.folder)
             if measured.disk_bytes > max_bytes:
-                raise ReleaseError(
-                    Reason.RELEASE_STORAGE_FAILED,
-                    f"The release needs {measured.disk_bytes:,} bytes, but disk_mib leaves {max_bytes:,}.",
-                )
+                raise _no_room(measured.disk_bytes, max_bytes)
             await self.in_thread(seal.write_seal, installation.folder, measured)
             self._fingerprints[digest] = await self.in_thread(seal.fingerprint, installation.folder)
         except BaseException:
@@ -188,6 +188,12 @@ class Installer:
             return False
         self._fingerprints[installation.digest] = fingerprint
         return True
+
+
+def _no_room(needed: int, left: int) -> ReleaseError:
+    return ReleaseError(
+        Reason.RELEASE_STORAGE_FAILED, f"The release needs {needed:,} bytes, but disk_mib leaves {left:,}."
+    )
 
 
 def _scan(folder: CreatorFolder) -> tuple[dict[bytes, int], dict[bytes, int]]:

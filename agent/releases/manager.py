@@ -14,7 +14,8 @@ from agent.releases.performer import ReleasePerformer
 from agent.releases.port import NoReleases, ReleaseId
 from hourglass.errors import HourglassError
 from hourglass.workflow.identifiers import Address
-from messages.releases import ReleaseState
+from messages.releases import ReleaseState, encode_release_states
+from messages.subjects import NO_DEFINITION, SERVES_METADATA_KEY
 
 ChangedSettings = Callable[[], ReleasesConfig | None]
 """Returns the setting if its file has changed since the last call, otherwise None. Raises ConfigError."""
@@ -29,6 +30,8 @@ class ReleaseManager:
         self._config, self._sources, self._tasks = config, sources, tasks
         self._creators: dict[Address, CreatorReleases] = {}
         self._followers: dict[Address, asyncio.Task[None]] = {}
+        self._advertised: dict[Address, dict[bytes, ReleaseState]] | None = None
+        self._metadata: dict[str, str] = {}
 
     @classmethod
     @asynccontextmanager
@@ -61,6 +64,15 @@ class ReleaseManager:
     def process_counts(self) -> Mapping[Address, int]:
         """Return the number of running processes for each accepted creator."""
         return {address: creator.process_count for address, creator in self._creators.items()}
+
+    def bus_metadata(self) -> dict[str, str]:
+        """Return the consumer metadata for the releases. Merge the local workflows' metadata over it."""
+        advertised = {address: creator.advertised for address, creator in self._creators.items()}
+        if advertised != self._advertised:
+            self._advertised = advertised
+            # Without this key, authors would assume an agent of an earlier version, which may serve any workflow.
+            self._metadata = {SERVES_METADATA_KEY: NO_DEFINITION} | encode_release_states(advertised)
+        return self._metadata
 
     async def configure(self, config: ReleasesConfig) -> None:
         """Apply the setting, except for a changed `directory`. A removed creator's processes stop at once."""

@@ -19,6 +19,7 @@ FIRST_RETRY_S = 2.0
 MAX_RETRY_S = 600.0
 MAX_DOWNLOAD_RETRY_S = 30.0
 """Lower than MAX_RETRY_S, because a missing bundle is cheap to check and its author is waiting after uploading it."""
+WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
 
 
 class Decision(Enum):
@@ -65,10 +66,15 @@ def observe(
         return record
     # A reorg can reveal an announcement in a block that is older than a read which lacked it.
     visible_from = announced_at if absent_s is None else max(announced_at, int(now - absent_s))
-    if record is not None:
-        return replace(record, announced_at=announced_at, delay_from=max(record.delay_from, visible_from))
-    is_waiting = bool(delay_s) and now < visible_from + (delay_s or 0)
-    return Record(announced_at, visible_from, now if is_waiting else None)
+    record = record or Record(announced_at, visible_from)
+    delay_from = max(_delay_start(record, now), visible_from)
+    is_waiting = delay_s is not None and now < delay_from + delay_s
+    return replace(
+        record,
+        announced_at=announced_at,
+        delay_from=delay_from,
+        unreviewable_since=now if is_waiting else None,
+    )
 
 
 def downloaded(record: Record, manifest: Manifest, now: int) -> Record:

@@ -32,6 +32,10 @@ class Releases(Protocol):
         """Return the number of running processes for each accepted creator."""
         ...
 
+    def bus_metadata(self) -> dict[str, str]:
+        """Return the consumer metadata for the releases. It is read for every batch of messages, so it is cached."""
+        ...
+
 
 class NoReleases:
     """The `Releases` of an agent that accepts no creator."""
@@ -46,4 +50,8 @@ class NoReleases:
 
     def process_counts(self) -> Mapping[Address, int]:
         """Return no counts."""
+        return {}
+
+    def bus_metadata(self) -> dict[str, str]:
+        """Return no metadata."""
         return {}

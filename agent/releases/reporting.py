@@ -1,10 +1,8 @@
-"""Presents the states of releases on the bus and in the status API."""
+"""Presents the states of releases in the status API."""
 
 from typing_extensions import TypedDict
 
 from agent.releases.port import Releases
-from messages.releases import encode_release_states
-from messages.subjects import NO_DEFINITION, SERVES_METADATA_KEY
 
 
 class ReleaseRow(TypedDict):
@@ -35,10 +33,3 @@ def release_rows(releases: Releases) -> list[ReleaseRow]:
         for creator, states in releases.states().items()
         for digest, state in states.items()
     ]
-
-
-def release_metadata(releases: Releases) -> dict[str, str]:
-    """Return the consumer metadata for the releases. Merge the local workflows' metadata over it."""
-    states = releases.states()
-    # Without the key, authors would assume an agent of an earlier release that may serve any local workflow.
-    return {SERVES_METADATA_KEY: NO_DEFINITION} | encode_release_states(states) if states else {}

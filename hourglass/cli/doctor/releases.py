@@ -6,10 +6,11 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 
 from agent.config import AgentConfig
 from agent.releases.config import ReleasesConfig
+from agent.releases.policy import WAITING
 from hourglass.bus.nats_store import NatsStore
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
-from hourglass.cli.nodes.release_review import WAITING, KnownRelease, read_releases
+from hourglass.cli.nodes.release_review import KnownRelease, read_releases
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.releases.limits import MIB

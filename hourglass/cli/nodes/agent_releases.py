@@ -8,7 +8,7 @@ import typer
 
 from agent.config import AgentConfig
 from agent.releases.folder import CreatorFolder
-from agent.releases.policy import Decision
+from agent.releases.policy import WAITING, Decision
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
@@ -18,7 +18,6 @@ from hourglass.cli.common.usage_errors import invalid_config
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.nodes.node_start import remember_secrets
 from hourglass.cli.nodes.release_review import (
-    WAITING,
     Bundles,
     KnownRelease,
     new_permissions,

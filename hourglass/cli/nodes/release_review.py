@@ -21,9 +21,7 @@ from hourglass.errors import BusError
 from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.manifest import Manifest
 from hourglass.workflow.identifiers import Address
-from messages.releases import ReleaseState, ReleaseStatus
-
-WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
+from messages.releases import ReleaseState
 
 
 @dataclass(frozen=True, slots=True)

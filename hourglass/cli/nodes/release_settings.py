@@ -15,19 +15,22 @@ class SettingsFile:
 
     path: Path | None
     latest: ReleasesConfig | None
-    _content: bytes | None = None
+    _previous: bytes | None = None
+    _applied: bytes | None = None
 
     def changed_releases(self) -> ReleasesConfig | None:
-        """Return the setting if the file has changed since the last call. Raises ConfigError for invalid settings."""
+        """Return the setting once after each change of the file. Raises ConfigError for invalid settings."""
         if self.path is None or self.latest is None or not self.path.is_file():
             return None
         try:
             content = self.path.read_bytes()
         except OSError:
             return None
-        if content == self._content:
+        previous, self._previous = self._previous, content
+        # Wait until the file is stable for one poll: half of `delay_s: 24h` is also valid.
+        if content != previous or content == self._applied:
             return None
-        self._content = content
+        self._applied = content
         config = load_node_settings(self.path, AgentConfig)
         self.latest = config.releases or self.latest.model_copy(update={"creators": ()})
         remember_secrets(self.latest)

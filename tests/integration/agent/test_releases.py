@@ -31,7 +31,8 @@ from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
-from messages.releases import ReleaseStatus
+from messages.releases import ReleaseStatus, decode_release_state
+from messages.subjects import serves
 
 ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
 ONE, TWO, THREE = release("one"), release("two"), release("three")
@@ -155,6 +156,9 @@ async def test_release_serves_only_its_creator_digest_and_definition(world: Worl
         assert await world.call(ONE, kind=ContractKind.TASK) is Reason.UNKNOWN_WORKFLOW
         head_reads = world.head_reads
         await world.polls()
+        notes = world.manager.bus_metadata()
+        assert decode_release_state(notes, BOB, TWO.digest).is_ready
+        assert serves(notes, hash_of(TWO)) is False, "a process's claims are never advertised"
         assert world.head_reads == head_reads
         assert stranger not in world.polled
 
@@ -314,3 +318,14 @@ async def test_second_agent_cannot_share_the_directory(world: World) -> None:
         with pytest.raises(ConfigError, match="another agent uses"):
             async with World(world.directory).agent():
                 pass
+
+
+async def test_flood_cannot_evict_a_bundle_that_awaits_review(world: World) -> None:
+    first, second = (release("", code=source(name) + "# padding\n" * 60_000) for name in ("b'1'", "b'2'"))
+    world.publish(first)
+    async with world.agent(disk_mib=1, delay_s=100):
+        await until(world.folder.bundle_file(first.digest).exists)
+        world.publish(second)
+        await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, second)
+        await until(lambda: "release_storage_failed" in world.manager.states()[ALICE][second.digest].detail)
+        assert [file.stem for file in world.folder.bundles.iterdir()] == [first.digest.hex()]

@@ -74,6 +74,10 @@ def test_withheld_bundle_extends_the_delay() -> None:
     assert (delay_end(record, 5_099), delay_end(record, 5_100)) == (5_100, None)
 
 
+def test_second_announcement_needs_the_bundle_again() -> None:
+    assert delay_end(policy.observe(reviewable(1_000, 1_000), 2_000, 2_000, 3, DELAY_S), 9_000) == 9_100
+
+
 def test_failure_and_missing_secret_hide_readiness() -> None:
     loaded = replace(reviewable(1, 1), has_loaded=True)
     assert policy.accepted_state(loaded, (), False).is_ready
