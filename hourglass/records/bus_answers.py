@@ -35,8 +35,9 @@ def verify_attestations(
 ) -> dict[Attestation, Digest]:
     """Return the validly signed attestations of table members, each mapped to its digest.
 
-    `entropy` supplies the randomness for batch verification, which signers must not be able to predict. It does not
-    affect the result.
+    Only a limited number of digests per operator and tick is verified, and further attestations are dropped. `entropy`
+    supplies the randomness for batch verification, which signers must not be able to predict. It does not affect the
+    result.
     """
     table = attempt.table
     entries: dict[Digest, list[tuple[Attestation, Signature]]] = defaultdict(list)

@@ -20,7 +20,11 @@ from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call, decode_terms
+from hourglass.extensions.schedules.contracts.calls import (
+    build_create_call,
+    build_create_for_events_call,
+    decode_terms,
+)
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
 from hourglass.extensions.schedules.contracts.errors import decode_start_revert, check_gas_price
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
@@ -32,7 +36,12 @@ from hourglass.extensions.schedules.contracts.listing import (
     may_succeed_with_smaller_batch,
 )
 from hourglass.extensions.schedules.contracts.lists import ContractLists
-from hourglass.extensions.schedules.contracts.overviews import NEVER, event_overview, decode_spending, timed_overview
+from hourglass.extensions.schedules.contracts.overviews import (
+    NEVER,
+    event_overview,
+    decode_spending,
+    timed_overview,
+)
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     NotStarted,
@@ -96,7 +105,9 @@ class EvmSchedules(LogBasedSchedules):
     def __post_init__(self) -> None:
         self._lists = ContractLists(self.chain, self.address)
         self._listed = {
-            for_events: ScheduleList(read, partial(self._read_overview_page, for_events=for_events), self._is_registered)
+            for_events: ScheduleList(
+                read, partial(self._read_overview_page, for_events=for_events), self._is_registered
+            )
             for for_events, read in ((False, self._lists.timed), (True, self._lists.for_events))
         }
 
@@ -159,14 +170,14 @@ class EvmSchedules(LogBasedSchedules):
             await require_valid_tables(self.chain, workflow)
         self._certifiable_until[started] = now + TABLE_CHECK_INTERVAL_S
 
-    async def simulate(
-        self, sender: Address, schedule: Address, data: bytes
-    ) -> StartOccurrence | NotStarted:
+    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
         """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it fails."""
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = await self.chain.fees()
-            rejection = check_gas_price(fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule))
+            rejection = check_gas_price(
+                fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule)
+            )
             if rejection is not None:
                 return rejection
             gas = int(await self.chain.rpc.request("eth_estimateGas", transaction, "latest"), 16)
@@ -195,7 +206,11 @@ class EvmSchedules(LogBasedSchedules):
             if block is None:
                 return None
             first, last = (middle, last) if block.timestamp <= moment else (first, BlockNumber(middle - 1))
-        call = {"from": str(sender), "to": str(schedule), "data": "0x" + _timed_schedule_contract().call("start").hex()}
+        call = {
+            "from": str(sender),
+            "to": str(schedule),
+            "data": "0x" + _timed_schedule_contract().call("start").hex(),
+        }
         try:
             found = await self.chain.rpc.request("eth_getBlockByNumber", hex(first), False)
             price = int(found.get("baseFeePerGas") or "0x0", 16) + (await self.chain.fees()).priority_fee_wei
@@ -214,7 +229,9 @@ class EvmSchedules(LogBasedSchedules):
         """Return the state of the event schedules, including those without funds."""
         return await self._read_all_overviews(await self._lists.all_for_events(), for_events=True)
 
-    async def read_overviews(self, addresses: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+    async def read_overviews(
+        self, addresses: Sequence[Address], for_events: bool = False
+    ) -> tuple[Overview, ...]:
         """Read the current state of the given schedules, including the due occurrence of time-based schedules."""
         found = await self._read_all_overviews(addresses, for_events)
         if for_events:
@@ -225,11 +242,13 @@ class EvmSchedules(LogBasedSchedules):
             for overview in found
             if overview.next_at is not None and overview.next_at <= now
         ]
-        due = dict(zip(possibly_due, await gather_or_cancel(map(self._due_if_known, possibly_due)), strict=True))
+        due = dict(
+            zip(possibly_due, await gather_or_cancel(map(self._due_if_known, possibly_due)), strict=True)
+        )
         return tuple(replace(overview, due_at=due.get(overview.schedule)) for overview in found)
 
     async def _due_if_known(self, schedule: Address) -> int | None:
-        """Return the due occurrence, or None if nothing is due or reading it exceeds the endpoint's gas limit."""
+        """Return the due occurrence, or None if nothing is due, the read reverts or the endpoint refuses it."""
         try:
             return await self.due_at(schedule)
         except ChainError as error:
@@ -237,16 +256,24 @@ class EvmSchedules(LogBasedSchedules):
                 raise
             return None
 
-    async def _read_all_overviews(self, addresses: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
-        return tuple(await _read_in_pages(partial(self._read_overview_page, for_events=for_events), addresses))
+    async def _read_all_overviews(
+        self, addresses: Sequence[Address], for_events: bool
+    ) -> tuple[Overview, ...]:
+        return tuple(
+            await _read_in_pages(partial(self._read_overview_page, for_events=for_events), addresses)
+        )
 
-    async def _read_overview_page(self, addresses: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
+    async def _read_overview_page(
+        self, addresses: Sequence[Address], for_events: bool
+    ) -> tuple[Overview, ...]:
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not addresses:
             return ()
         now, fees = (await self.chain.head()).timestamp, await self.chain.fees()
         gas_price = fees.base_fee_wei + fees.priority_fee_wei
-        (found,) = await self._read_factory("eventOverview" if for_events else "overview", list(map(str, addresses)))
+        (found,) = await self._read_factory(
+            "eventOverview" if for_events else "overview", list(map(str, addresses))
+        )
         convert = event_overview if for_events else timed_overview
         try:
             return tuple(convert(fields, now, gas_price) for fields in found)
@@ -260,7 +287,10 @@ class EvmSchedules(LogBasedSchedules):
         if overview.awaits is None:
             return overview
         return replace(
-            overview, starts=await describe_trigger_with_names(self.chain, overview.awaits.emitter, overview.awaits.topics)
+            overview,
+            starts=await describe_trigger_with_names(
+                self.chain, overview.awaits.emitter, overview.awaits.topics
+            ),
         )
 
     async def owner_of(self, account: Address) -> Address:
@@ -376,7 +406,9 @@ class EvmSchedules(LogBasedSchedules):
         """Return the account's most recently created time-based schedule, or event schedule if `for_events` is set."""
         created = _factory_contract().topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
         read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
-        async for _, logs in read_in_ranges(read, await self.chain.start_block(), head.number, newest_first=True):
+        async for _, logs in read_in_ranges(
+            read, await self.chain.start_block(), head.number, newest_first=True
+        ):
             for log in reversed(logs):
                 schedule = Address(log.topics[1][-len(owner) :])
                 if (await self.chain.schedule_since(schedule, head) is not None) == for_events:
@@ -420,13 +452,20 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
     return EvmSchedules(chain, await chain.companion_contract("Schedules", config.schedules))
 
 
-async def _read_in_pages(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]) -> list[U]:
+async def _read_in_pages(
+    read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]
+) -> list[U]:
     """Call `read` on one page of items at a time and concatenate the results."""
-    pages = [await _read_skipping_unreadable(read, items[first : first + PAGE_SIZE]) for first in range(0, len(items), PAGE_SIZE)]
+    pages = [
+        await _read_skipping_unreadable(read, items[first : first + PAGE_SIZE])
+        for first in range(0, len(items), PAGE_SIZE)
+    ]
     return [item for page in pages for item in page]
 
 
-async def _read_skipping_unreadable(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]) -> list[U]:
+async def _read_skipping_unreadable(
+    read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]
+) -> list[U]:
     """Call `read`, bisecting the batch on failure so that only unreadable schedules are skipped.
 
     Anyone can create a schedule whose terms take more gas to read than the RPC endpoint allows.
@@ -440,7 +479,9 @@ async def _read_skipping_unreadable(read: Callable[[Sequence[T]], Awaitable[Iter
             log.debug("a schedule is left out", schedule=str(items[0]), detail=error.detail)
             return []
     half = len(items) // 2
-    return await _read_skipping_unreadable(read, items[:half]) + await _read_skipping_unreadable(read, items[half:])
+    return await _read_skipping_unreadable(read, items[:half]) + await _read_skipping_unreadable(
+        read, items[half:]
+    )
 
 
 def _factory_contract() -> Contract:
