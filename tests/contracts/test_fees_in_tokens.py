@@ -1,13 +1,11 @@
 """Fees in a token, through the command's own code: the vault is allowed exactly what it takes, and takes it."""
 
 import json
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from types import ModuleType
 
 import pytest
 from fee_vaults import PRICES, create, open_vault, set_schedule
-from shared_chain import SharedChain
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

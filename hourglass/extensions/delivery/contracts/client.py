@@ -16,7 +16,10 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
-from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count, find_execution_number
+from hourglass.extensions.delivery.contracts.execution_numbers import (
+    find_execution_number,
+    read_execution_count,
+)
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,
@@ -133,7 +136,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         last = (await self.chain.head()).number if block is None else block
         topic = self.chain.machine.topic(EXECUTION_STARTED_EVENT)
         read = partial(self.chain.logs_matching, self.chain.state_machine, (topic,))
-        return sum([len(logs) async for _, logs in read_in_ranges(read, await self.chain.start_block(), last)])
+        return sum(
+            [len(logs) async for _, logs in read_in_ranges(read, await self.chain.start_block(), last)]
+        )
 
     async def result_of(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
         """Return a completed phase's full result, even if the state machine stores only its hash."""
@@ -167,7 +172,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             await self._require_payment(arguments, delivery_call, sender, after_pool)
         return delivery_call
 
-    async def _add_gas_limit_hint(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
+    async def _add_gas_limit_hint(
+        self, refusal: DeliveryRefusal, arguments: DeliveryArguments
+    ) -> DeliveryRefusal:
         """Add the consumer's gas limit to the error text if the consumer may have run out of gas."""
         if refusal.error != EMPTY_REVERT_MESSAGE:
             return refusal
@@ -184,7 +191,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         """Reject a third party's result for a Chainlink CRE consumer, because an older contract does not."""
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
-            return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet")
+            return DeliveryRefusal(
+                RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet"
+            )
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
         if consumer is None or not await is_cre_receiver(self.chain, consumer.account):
             return delivery_call
@@ -196,7 +205,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     async def _require_payment(
         self, arguments: DeliveryArguments, call: DeliverResult, sender: Address, after_pool: bool
     ) -> None:
-        """Raise `ChainError(DELIVERY_UNPAID)` unless the workflow's creator would reimburse all of the delivery's gas."""
+        """Raise `ChainError(DELIVERY_UNPAID)` unless the workflow's creator would reimburse all of the delivery's
+        gas."""
         phase, vault = await self.chain.phase(arguments.execution_id, arguments.phase_index), None
         workflow = None if phase is None else await self.chain.workflow(phase.workflow_id)
         if workflow is not None:
@@ -211,7 +221,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         if price > max_gas_price_wei or cost > available:
             detail = (
                 f"The delivery costs {ETHER.format_amount(cost)}, but {workflow.creator} currently reimburses up to "
-                f"{ETHER.format_amount(available)}, at a gas price of at most {max_gas_price_wei / WEI_PER_GWEI:g} gwei."
+                f"{ETHER.format_amount(available)}, at a gas price of at most "
+                f"{max_gas_price_wei / WEI_PER_GWEI:g} gwei."
             )
             raise ChainError(Reason.DELIVERY_UNPAID, detail)
 

@@ -80,7 +80,9 @@ def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
     # These errors of `Deliveries` can only come from a consumer that re-entered it, so they say nothing about this
     # delivery.
     found = OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN)
-    return RefusalOutcome.TRY_AGAIN if found in (RefusalOutcome.DELIVERED, RefusalOutcome.MISCOUNTED) else found
+    return (
+        RefusalOutcome.TRY_AGAIN if found in (RefusalOutcome.DELIVERED, RefusalOutcome.MISCOUNTED) else found
+    )
 
 
 def _decode_error(data: bytes) -> tuple[str, Sequence[Any]]:

@@ -1,4 +1,5 @@
-"""Recovers an execution's sequence number. No contract view returns the number, but the execution ID is a hash of it."""
+"""Recovers an execution's sequence number. No contract view returns the number, but the execution ID is a hash of
+it."""
 
 from typing import TYPE_CHECKING
 

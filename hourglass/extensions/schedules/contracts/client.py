@@ -26,7 +26,7 @@ from hourglass.extensions.schedules.contracts.calls import (
     decode_terms,
 )
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
-from hourglass.extensions.schedules.contracts.errors import decode_start_revert, check_gas_price
+from hourglass.extensions.schedules.contracts.errors import check_gas_price, decode_start_revert
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules, decode_runs
 from hourglass.extensions.schedules.contracts.listing import (
@@ -38,8 +38,8 @@ from hourglass.extensions.schedules.contracts.listing import (
 from hourglass.extensions.schedules.contracts.lists import ContractLists
 from hourglass.extensions.schedules.contracts.overviews import (
     NEVER,
-    event_overview,
     decode_spending,
+    event_overview,
     timed_overview,
 )
 from hourglass.extensions.schedules.contracts.port import (
@@ -171,7 +171,8 @@ class EvmSchedules(LogBasedSchedules):
         self._certifiable_until[started] = now + TABLE_CHECK_INTERVAL_S
 
     async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
-        """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it fails."""
+        """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it
+        fails."""
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = await self.chain.fees()

@@ -16,7 +16,9 @@ TERMINAL_ERRORS = frozenset(
 def decode_start_revert(data: bytes) -> NotStarted:
     """Decode the revert data of `start` or `pay` into a `NotStarted`."""
     name, fields = decode_error_with(ERROR_SOURCES, data) or ("an unknown error", (data[:32],))
-    return NotStarted(reason_of(name, fields), format_contract_error(name, fields), is_over=name in TERMINAL_ERRORS)
+    return NotStarted(
+        reason_of(name, fields), format_contract_error(name, fields), is_over=name in TERMINAL_ERRORS
+    )
 
 
 def format_unpaid_starts(count: int) -> str:

@@ -20,7 +20,9 @@ def describe_trigger(emitter: Address, topics: tuple[bytes | None, ...], name: s
     return f"result of {name or f'a workflow of {_creator(topics)}'}"
 
 
-async def describe_trigger_with_names(chain: Chain, emitter: Address, topics: tuple[bytes | None, ...]) -> str:
+async def describe_trigger_with_names(
+    chain: Chain, emitter: Address, topics: tuple[bytes | None, ...]
+) -> str:
     """Describe the event that triggers a schedule, looking up the upstream workflow and phase names on chain.
 
     Searches the creator's workflow registrations, latest first. Raises `ChainError`.

@@ -15,12 +15,12 @@ from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
-    StartedExecution,
-    EventSchedule,
     EventScan,
+    EventSchedule,
     NotStarted,
     Occurrence,
     Run,
+    StartedExecution,
     StartOccurrence,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
@@ -48,7 +48,9 @@ class LogBasedSchedules(ABC):
     """
 
     chain: Chain
-    _transaction_logs: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(default_factory=dict, init=False)
+    _transaction_logs: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(
+        default_factory=dict, init=False
+    )
     """For each schedule, the complete logs of the transactions that its last scan found."""
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
     """For each schedule, the current number of blocks per log request."""
@@ -59,9 +61,7 @@ class LogBasedSchedules(ABC):
     """Maps a result log's emitter and topics to the topics extended with its workflow and phase."""
 
     @abstractmethod
-    async def simulate(
-        self, sender: Address, schedule: Address, data: bytes
-    ) -> StartOccurrence | NotStarted:
+    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
         """Simulate a call to a schedule, and return the call to send or the reason why it would fail."""
 
     @abstractmethod
@@ -118,12 +118,15 @@ class LogBasedSchedules(ABC):
         return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
-        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None."""
+        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is
+        None."""
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_from(newest, waiting) if since is None else since
         for schedule in waiting:
-            logs, last = await self._scan_trigger_events(schedule, BlockNumber(max(earliest, schedule.since)), head)
+            logs, last = await self._scan_trigger_events(
+                schedule, BlockNumber(max(earliest, schedule.since)), head
+            )
             through = min(through, last)
             by_transaction: dict[TxHash, list[ChainLog]] = {}
             for log in logs:
@@ -142,7 +145,9 @@ class LogBasedSchedules(ABC):
         oldest = min((schedule.since for schedule in waiting), default=head.number)
         return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
 
-    async def started_executions(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[StartedExecution, ...]:
+    async def started_executions(
+        self, waiting: Iterable[EventSchedule], starter: Address
+    ) -> tuple[StartedExecution, ...]:
         """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
         contract, head = load_contract("EventSchedule"), await self.chain.head()
         first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
@@ -154,7 +159,9 @@ class LogBasedSchedules(ABC):
                         started.append(ExecutionId(execution_id))
                     case "Paid", {"executionId": execution_id}:
                         paid.add(execution_id)
-            found += [StartedExecution(schedule.address, started_id, started_id in paid) for started_id in started]
+            found += [
+                StartedExecution(schedule.address, started_id, started_id in paid) for started_id in started
+            ]
         return tuple(found)
 
     async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
@@ -175,14 +182,19 @@ class LogBasedSchedules(ABC):
             logs = await self.logs(
                 schedule.emitter, schedule.topics[:1] if is_result_trigger else schedule.topics, first, last
             )
-            blocks = (last - first + 1) * 2 if len(logs) < MAX_EVENTS_PER_SCAN // 4 else (last - first + 1) // 2
+            blocks = (
+                (last - first + 1) * 2 if len(logs) < MAX_EVENTS_PER_SCAN // 4 else (last - first + 1) // 2
+            )
             self._blocks[schedule.address] = min(max(1, blocks), MAX_RANGE)
             first = BlockNumber(last + 1)
             for log in logs:
                 if not _meets_minimum(schedule.at_least, log):
                     continue
                 topics = await self._topics_of(log) if is_result_trigger else log.topics
-                if not is_result_trigger or topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:]:
+                if (
+                    not is_result_trigger
+                    or topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:]
+                ):
                     found[log] = topics
         return found, BlockNumber(first - 1)
 
@@ -209,7 +221,9 @@ class LogBasedSchedules(ABC):
     ) -> list[ChainLog]:
         """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
-        return [log async for _, page in read_in_ranges(read, first, last, size=wide_ranges()) for log in page]
+        return [
+            log async for _, page in read_in_ranges(read, first, last, size=wide_ranges()) for log in page
+        ]
 
 
 def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:

@@ -69,7 +69,9 @@ class ScheduleList:
     async def poll(self) -> tuple[Overview, ...]:
         """Refresh the tracked schedules and return them, highest priority first. Raises `ChainError`."""
         found = [
-            address for address in await self.candidates() if self._poll_count >= self._unreadable.get(address, 0)
+            address
+            for address in await self.candidates()
+            if self._poll_count >= self._unreadable.get(address, 0)
         ]
         self._tracked |= await self._read_states(list(dict.fromkeys([*self._tracked, *found])))
         await self._check_workflows()
@@ -78,7 +80,9 @@ class ScheduleList:
             replace(overview, is_registered=(overview.creator, overview.workflow) in self._registered)
             for overview in self._tracked.values()
         ]
-        self._tracked = {overview.schedule: overview for overview in sorted(known, key=serving_priority)[:MAX_TRACKED]}
+        self._tracked = {
+            overview.schedule: overview for overview in sorted(known, key=serving_priority)[:MAX_TRACKED]
+        }
         return tuple(self._tracked.values())
 
     def workflow_of(self, schedule: Address) -> tuple[Address, str] | None:
@@ -126,8 +130,13 @@ class ScheduleList:
 
 
 def serving_priority(overview: Overview) -> tuple[bool, bool, int]:
-    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by deposit."""
-    return not overview.is_creator_owned, not (overview.can_pay and overview.is_registered), -overview.balance_wei
+    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by
+    deposit."""
+    return (
+        not overview.is_creator_owned,
+        not (overview.can_pay and overview.is_registered),
+        -overview.balance_wei,
+    )
 
 
 def may_succeed_with_smaller_batch(error: ChainError) -> bool:

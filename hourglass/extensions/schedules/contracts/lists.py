@@ -13,7 +13,12 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, wide_ranges
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
-from hourglass.extensions.schedules.contracts.listing import MAX_PAGES_PER_POLL, PAGE_SIZE, PageRotation, may_succeed_with_smaller_batch
+from hourglass.extensions.schedules.contracts.listing import (
+    MAX_PAGES_PER_POLL,
+    PAGE_SIZE,
+    PageRotation,
+    may_succeed_with_smaller_batch,
+)
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
 
 MAX_FULL_READ = 500
@@ -41,7 +46,8 @@ class ContractLists(DeployedContract):
         self.creations = ScheduleCreations(self.chain, self.address)
 
     async def supports_pagination(self) -> bool:
-        """Return True if the contract supports pagination. The first release returns all event schedules in one call."""
+        """Return True if the contract supports pagination. The first release returns all event schedules in one
+        call."""
         if self._has_pages is None:
             try:
                 await self.read("eventCount")
@@ -72,7 +78,9 @@ class ContractLists(DeployedContract):
             if not count:
                 return self.creations.cache(True, [])
             if count > MAX_FULL_READ:
-                return await self._read_funded(self._for_events.next(count, ADDRESS_PAGE_SIZE), for_events=True)
+                return await self._read_funded(
+                    self._for_events.next(count, ADDRESS_PAGE_SIZE), for_events=True
+                )
         found = await self._read_all_event_schedules()
         if found is None:
             await self._read_created()
@@ -85,7 +93,8 @@ class ContractLists(DeployedContract):
         return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE_SIZE]]
 
     async def all_for_events(self) -> Sequence[Address]:
-        """Return all event schedules, however many requests that takes. A very long list may omit unfunded schedules."""
+        """Return all event schedules, however many requests that takes. A very long list may omit unfunded
+        schedules."""
         found = await self._read_all_event_schedules()
         if found is not None:
             return list(found)

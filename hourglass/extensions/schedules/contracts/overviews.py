@@ -5,7 +5,7 @@ from typing import Any
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
-from hourglass.workflow.schedules import RecentSpending, occurrences_per_day, estimate_depletion_time
+from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time, occurrences_per_day
 
 NEVER = 2**40 - 1
 START_GAS = 400_000
@@ -15,7 +15,8 @@ MIN_START_GAS = 100_000
 
 
 def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
-    """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it cheaply."""
+    """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it
+    cheaply."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)
@@ -31,7 +32,9 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         starts=found.when,
         limits=Limits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        lasts_until=estimate_depletion_time(balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price),
+        lasts_until=estimate_depletion_time(
+            balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price
+        ),
         can_pay=balance >= MIN_START_GAS * price,
     )
 

@@ -185,7 +185,9 @@ class Schedules(Protocol):
         """
         ...
 
-    async def read_overviews(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+    async def read_overviews(
+        self, which: Sequence[Address], for_events: bool = False
+    ) -> tuple[Overview, ...]:
         """Read the current state of the given schedules, which must all be of the type that `for_events` selects."""
         ...
 
@@ -200,7 +202,9 @@ class Schedules(Protocol):
         """
         ...
 
-    async def started_executions(self, waiting: tuple[EventSchedule, ...], starter: Address) -> tuple[StartedExecution, ...]:
+    async def started_executions(
+        self, waiting: tuple[EventSchedule, ...], starter: Address
+    ) -> tuple[StartedExecution, ...]:
         """Return the executions that `starter` started for these schedules within `CATCH_UP_S`, whether paid or not."""
         ...
 

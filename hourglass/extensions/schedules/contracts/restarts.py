@@ -35,7 +35,8 @@ Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
 
 @dataclass(slots=True)
 class EventRestarts:
-    """Prepares restarts for event schedules. Its only state is a cache of data that can be read again from the chain."""
+    """Prepares restarts for event schedules. Its only state is a cache of data that can be read again from the
+    chain."""
 
     _events: BoundedCache[ExecutionId, StartingEvent | None] = field(
         default_factory=lambda: BoundedCache(CACHE_SIZE)

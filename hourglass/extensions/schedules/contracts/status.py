@@ -93,7 +93,11 @@ def describe_schedule(
 
 def is_deposit_low(schedule: Overview, now: int) -> bool:
     """Return True if the schedule is active and its deposit is estimated to run out within three days."""
-    return is_active(schedule) and schedule.lasts_until is not None and schedule.lasts_until <= now + LOW_DEPOSIT_WARNING_S
+    return (
+        is_active(schedule)
+        and schedule.lasts_until is not None
+        and schedule.lasts_until <= now + LOW_DEPOSIT_WARNING_S
+    )
 
 
 def is_active(schedule: Overview) -> bool:
@@ -130,7 +134,8 @@ def _describe_state(
         )
     if not schedule.can_pay:
         underfunded = (
-            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not cover the cost "
+            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not "
+            "cover the cost "
             "of a start."
         )
         return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
@@ -145,7 +150,9 @@ def _describe_state(
         return ScheduleStatus(f"{name} is about to start {due}.")
     if schedule.next_at is not None and schedule.next_at < now - UNSERVED_GRACE_S:
         unserved = Reason.SCHEDULE_UNSERVED
-        missed = f"{name} has missed the occurrence of {format_time(schedule.next_at)}: nobody started it in time."
+        missed = (
+            f"{name} has missed the occurrence of {format_time(schedule.next_at)}: nobody started it in time."
+        )
         return ScheduleStatus(missed, unserved, unserved.advice)
     waiting_sentence = f"{name} waits for {_describe_next_trigger(schedule)}"
     if before is not None:
@@ -196,7 +203,9 @@ def explain_contract_error(refusal: str, schedule: Overview) -> ScheduleStatus:
     limit = f"`hourglass schedule limit {schedule.schedule}"
     match name, fields:
         case "DepositTooSmall", [needed, left]:
-            costs = f"a start costs {format_ether(int(needed))}, but its deposit holds {format_ether(int(left))}"
+            costs = (
+                f"a start costs {format_ether(int(needed))}, but its deposit holds {format_ether(int(left))}"
+            )
             return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
         case "DailyLimitReached", [maximum, wanted]:
             return ScheduleStatus(

@@ -11,8 +11,8 @@ from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
     ScheduleStatus,
-    latest_missed_run,
     describe_schedule,
+    latest_missed_run,
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
@@ -67,8 +67,14 @@ async def diagnose_schedule(
     missed = None if overview.is_for_events else latest_missed_run(runs)
     if missed is None:
         return ScheduleReport(overview, runs, describe_schedule(overview, now))
-    refusal = None if missed.until is None else await schedules.past_failure_reason(address, missed.until - 1, sender)
-    return ScheduleReport(overview, runs, describe_schedule(overview, now, before=MissedOccurrence(missed, refusal)))
+    refusal = (
+        None
+        if missed.until is None
+        else await schedules.past_failure_reason(address, missed.until - 1, sender)
+    )
+    return ScheduleReport(
+        overview, runs, describe_schedule(overview, now, before=MissedOccurrence(missed, refusal))
+    )
 
 
 async def _latest_due_occurrence(

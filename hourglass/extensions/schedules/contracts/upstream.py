@@ -1,4 +1,5 @@
-"""Applies the agents' authorization rule for `after` triggers, so that no deposit pays for a start they would reject."""
+"""Applies the agents' authorization rule for `after` triggers, so that no deposit pays for a start they would
+reject."""
 
 from hourglass.chain.authorization import Authorization
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence
