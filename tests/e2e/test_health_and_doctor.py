@@ -270,7 +270,7 @@ async def test_an_endpoint_that_lags_is_named(watched: Watched, place: int, clie
     node, endpoint = watched.nodes[place], watched.endpoint
     endpoint.lag, endpoint.lies = LAG_BLOCKS, {'"anvil/': f'"{client}'}
     try:
-        await until_both_say(node, Reason.ENDPOINT_LAGS, "replace it")
+        await until_both_say(node, Reason.ENDPOINT_LAGS, "replace the endpoint")
     finally:
         endpoint.lag, endpoint.lies = 0, {}
     await until_both_are_content(node)
@@ -288,7 +288,7 @@ async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_se
     assert await asyncio.to_thread(fetch, Request(console), PATIENCE_S, PATIENCE_S)
     await anvil.fund(account, balance_wei)
     await list_aggregator(watched, watched.nodes[0].account.address)
-    await until_both_say(node, Reason.AGGREGATOR_UNLISTED, "list it")
+    await until_both_say(node, Reason.AGGREGATOR_UNLISTED, "allowlist the account")
     await list_aggregator(watched, account)
     await until_both_are_content(node)
 

@@ -71,16 +71,16 @@ BYZANTINE = (
         "unverified certificates are remembered",
         "a certificate without a quorum makes operators reject all honest proposals of an attempt",
         DUTY,
-        "        if not snapshot.is_ahead:\n            # The chain has started the phase",
+        "        if not snapshot.is_speculative:\n            # The chain has started the phase",
         "        from hourglass.certificate.digests import message_hash\n"
         "        for certified in request.certified or ():\n"
         "            view, slot = snapshot.view, self.slot.in_round(certified.round)\n"
         "            about = message_hash(slot, view.operator_set, view.inputs_hash, certified.result)\n"
-        "            if certified.claim[2:] == (view.reference_timestamp, about) and not self._has_answered(replace(request, certified=None)):\n"
+        "            if certified.claim[2:] == (view.reference_timestamp, about) and not self._has_responded(replace(request, certified=None)):\n"
         "                claimed = replace(view, result_hash=keccak(certified.result))\n"
-        "                self.io.build_on(slot.execution_id, [(certified.phase_index, claimed)])\n"
-        "        if not snapshot.is_ahead:\n            # The chain has started the phase",
-        also=((" or 2 * view.as_of > view.started_at + view.deadline:", ":"),),
+        "                self.io.record_speculation_base(slot.execution_id, [(certified.phase_index, claimed)])\n"
+        "        if not snapshot.is_speculative:\n            # The chain has started the phase",
+        also=(("            or 2 * view.as_of > view.started_at + view.deadline\n", ""),),
         symptom="though an honest quorum was reachable",
     ),
     Mutant(
@@ -100,7 +100,7 @@ MUTANTS = (
         "the signer ignores its journal",
         "it signs a second, different result for the same slot",
         SIGNER,
-        "        if entry.digest != digest:\n            self._refuse(slot, entry.digest, digest)\n        return entry.attestation",
+        "        if entry.digest != digest:\n            self._reject_equivocation(slot, entry.digest, digest)\n        return entry.attestation",
         "        if entry.digest != digest:\n            return self._sign(digest, unsigned)\n        return entry.attestation",
     ),
     Mutant(
@@ -156,8 +156,8 @@ MUTANTS = (
         "the threshold is halved",
         "half of the required stake suffices",
         "hourglass/certificate/stake_tally.py",
-        "        signed_weight * FULL >= threshold * total_weight",
-        "        signed_weight * FULL >= threshold * total_weight // 2",
+        "        signed_weight * FULL_BASIS_POINTS >= threshold * total_weight",
+        "        signed_weight * FULL_BASIS_POINTS >= threshold * total_weight // 2",
     ),
     Mutant(
         "a phase needs every signer",
@@ -212,22 +212,22 @@ MUTANTS = (
         "strangers may observe",
         "observations from outside the operator table are accepted",
         CHECKS,
-        "    if table.index_of(observation.operator) is None:\n        return Objection(Reason.NOT_A_MEMBER, operator)\n    return unless(\n        is_authentic(",
-        "    return unless(\n        table.index_of(observation.operator) is None\n        or is_authentic(",
+        "    if table.index_of(observation.operator) is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)\n    return reject_unless(\n        is_authentic(",
+        "    return reject_unless(\n        table.index_of(observation.operator) is None\n        or is_authentic(",
     ),
     Mutant(
         "a second proposal in one round is accepted",
         "an aggregator can propose two different results",
         DUTY,
-        "        if _content(accepted) == _content(proposal):",
+        "        if _proposal_content(accepted) == _proposal_content(proposal):",
         "        if True:",
     ),
     Mutant(
         "ticks may be left out of a series",
         "an aggregator can drop a tick that was certified",
         SERIES,
-        "def check_nothing_left_out(",
-        "def check_nothing_left_out(*_: object) -> None:\n    return None\n\n\ndef _check_nothing_left_out(",
+        "def check_no_ticks_omitted(",
+        "def check_no_ticks_omitted(*_: object) -> None:\n    return None\n\n\ndef _check_no_ticks_omitted(",
     ),
     Mutant(
         "tick certificates are not verified",
@@ -240,15 +240,15 @@ MUTANTS = (
         "reorgs are not reported",
         "the watcher drops replaced blocks but tells nobody",
         "hourglass/chain/watcher.py",
-        "        return (self._cut(ancestor),)",
-        "        self._cut(ancestor)\n        return ()",
+        "        return (self._rewind_to(ancestor),)",
+        "        self._rewind_to(ancestor)\n        return ()",
     ),
     Mutant(
         "requests are not repeated",
         "an operator that missed the first one is never asked again",
         "aggregator/attempt/pacing.py",
-        "        is_time = now >= self.ask_at",
-        "        is_time = now >= self.ask_at and self._seldom == 1",
+        "        is_time = now >= self.next_request_at",
+        "        is_time = now >= self.next_request_at and self._result_backoff == 1",
     ),
     Mutant(
         "a failed submission is not retried",
@@ -261,8 +261,8 @@ MUTANTS = (
         "no aggregator takes over",
         "if the first in line is down, nobody submits",
         SESSION,
-        "            self._submit_at = now + max(0.0, self._turns_before_mine() * self._turn_s - passed_s)",
-        "            self._submit_at = now + self._turns_before_mine() * 1_000_000",
+        "            self._submit_at = now + max(0.0, self._rotation_position() * self._turn_s - passed_s)",
+        "            self._submit_at = now + self._rotation_position() * 1_000_000",
     ),
     Mutant(
         "missed deadlines are not reported",
@@ -275,7 +275,7 @@ MUTANTS = (
         "an agent answers once",
         "a lost answer is not sent again",
         DUTY,
-        "            return await self._repeat(request)",
+        "            return await self._resend(request)",
         "            return None",
     ),
     Mutant(
@@ -310,7 +310,7 @@ MUTANTS = (
         "what has failed is never tried again",
         "a reorg can reopen its phase, and nobody works on it",
         KIND_OF_WORK,
-        "            progress.is_under_way = False\n",
+        "            progress.is_in_flight = False\n",
         "",
     ),
     # Transactions
@@ -332,7 +332,7 @@ MUTANTS = (
         "a replacement raises only the total fee",
         "nodes refuse it, because the priority fee must rise, too",
         TRANSACTIONS,
-        "        _raised(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei\n",
+        "        _raise_fee(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei\n",
         "        before.max_priority_fee_per_gas_wei, fresh.max_priority_fee_per_gas_wei\n",
     ),
     # Bus
@@ -370,7 +370,7 @@ MUTANTS = (
         "page numbers start at 1, not at 0",
         EXECUTION_LIST,
         "    start = (page - 1) * PAGE",
-        "    start = page * PAGE",
+        "    start = page * PAGE_SIZE",
     ),
     # Commands
     Mutant(
@@ -405,7 +405,7 @@ MUTANTS = (
         "spoilers of reports are trusted again",
         "one operator with bad signatures holds up all results for other chains",
         "hourglass/extensions/delivery/jobs/report_signatures.py",
-        "        collection.spoilers.update(certified.operators)\n",
+        "        collection.invalid_signers.update(certified.operators)\n",
         "",
     ),
     Mutant(

@@ -46,9 +46,9 @@ PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
 FAULTY_WORKFLOW_SOURCE = """\
 import workflow
 from hourglass import Workflow
-from hourglass.testing.faulty_handlers import faulty
+from hourglass.testing.faulty_handlers import make_faulty
 
-broken = faulty(next(one for one in vars(workflow).values() if isinstance(one, Workflow)))
+broken = make_faulty(next(value for value in vars(workflow).values() if isinstance(value, Workflow)))
 """
 AGGREGATOR_TIMING = {"gather_any_s": 0.25}
 REFRESH_S = 0.2

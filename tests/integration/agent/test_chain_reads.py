@@ -70,7 +70,7 @@ async def test_everything_is_as_of_the_same_block(reading, quorum: int) -> None:
         machine = world.chain.state_machine
         assert (await chain.call(machine, "verifier()(address)")).startswith("0x")
         assert len(await chain.call(machine, "aggregators()(address[])")) == 1
-        with pytest.raises(ContractError, match=r"refuses with 0x[0-9a-f]{8}"):
+        with pytest.raises(ContractError, match=r"reverted with 0x[0-9a-f]{8}"):
             await chain.call(machine, "getExecution(bytes32)(uint256)", bytes(32))
         with pytest.raises(ContractError, match="returned nothing"):
             await chain.call(rich, "verifier()(address)")

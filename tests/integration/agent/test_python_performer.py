@@ -341,7 +341,7 @@ async def test_a_workflow_that_does_not_load_is_told_at_the_start(
     ("source", "limit_s", "words"),
     [
         ("import time; time.sleep(60)", 3.0, "not loaded within 3 s"),
-        ("import os; os.kill(os.getpid(), 9)", 30.0 * PATIENCE, "ended"),
+        ("import os; os.kill(os.getpid(), 9)", 30.0 * PATIENCE, "exited"),
     ],
 )
 async def test_a_start_that_may_go_better_the_next_time_is_tried_again_by_a_supervisor(

@@ -45,7 +45,7 @@ sys.path[:0] = ["tests", "tests/unit/agent"]
 import samples
 from duty_driver import Operator
 from test_duty_ahead import AHEAD, BEGAN, LATER, foretold, started
-from hourglass.testing.fakes.journal import MemoryJournal
+from agent.journal.memory import MemoryJournal
 from agent.signer.signer import Signer
 
 def signer(vouched_at):
@@ -54,7 +54,7 @@ def signer(vouched_at):
     return made
 
 def agent(signer, view, result):
-    return Operator(view, run_handler=result, attest=signer.attest, recall=signer.recall)
+    return Operator(view, work=result, attest=signer.attest, recall=signer.recall)
 
 def show(*agents):
     print([(signed.slot.round, signed.result) for agent in agents for signed in agent.published])

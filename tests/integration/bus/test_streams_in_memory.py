@@ -97,7 +97,7 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         assert (found["storage"], found["max_msgs"]) == ("file", RESPONSES.max_messages)
         async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(BOB), b"kept")
-        examined: Any = SimpleNamespace(bus=SimpleNamespace(own=lambda: bob))
+        examined: Any = SimpleNamespace(bus=SimpleNamespace(get_or_raise_cause=lambda: bob))
         (found,) = [one async for one in check_bus_server(examined)]
         assert found.verdict is CheckStatus.WARNS
         assert "hourglass bus init" in found.advice

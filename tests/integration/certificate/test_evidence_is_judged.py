@@ -168,7 +168,7 @@ async def test_released_judge_still_takes_evidence_of_one_slot(
         submit = ("evidence", "submit", "evidence.json", "-n", "network.yaml")
         across = await equivocation(chain, execution, (1, 2), tick=3)
         (tmp_path / "evidence.json").write_bytes(encode_evidence(across))
-        assert "of an earlier release" in commands.refusal(commands.run(*submit, cwd=tmp_path))
+        assert "from an earlier release" in commands.refusal(commands.run(*submit, cwd=tmp_path))
         in_one_slot = await equivocation(chain, execution, (2, 2), tick=3)
         (tmp_path / "evidence.json").write_bytes(encode_evidence(in_one_slot))
         assert "guilty" in commands.run(*submit, cwd=tmp_path).stdout

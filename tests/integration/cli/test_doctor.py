@@ -310,7 +310,7 @@ async def test_an_account_that_nobody_has_funded_or_listed_is_told(
     told = {one.check: one for one in ills(findings)}
     assert told["account"].reason is Reason.INSUFFICIENT_FUNDS
     assert "Send ether" in told["account"].remedy
-    assert "list it" in told["listed"].remedy
+    assert "allowlist the account" in told["listed"].remedy
     assert grade(findings) is Grade.F
 
 

@@ -220,7 +220,7 @@ def test_addresses_that_are_a_link_to_a_secret_do_not_show_it(
     (stranger.folder / "mine.py").write_text(
         "from hourglass import contract_address\ncontract_address('Vault')\n"
     )
-    assert "addresses.json: write it as" in told("workflow", "validate", "mine.py")
+    assert "addresses.json must have the form" in told("workflow", "validate", "mine.py")
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can give files to another user")

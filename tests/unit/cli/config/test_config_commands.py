@@ -97,7 +97,7 @@ def test_the_schema_takes_what_the_node_takes_and_knows_each_setting_by_its_word
     if kind is SettingsKind.project:
         return
     assert schema["$defs"]["KeyConfig"]["properties"]["password_env"]["description"].startswith(
-        "An environment variable"
+        "Name of an environment variable"
     )
 
 
