@@ -56,7 +56,7 @@ class Node:
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("EVALUATION_INTERVAL_S", "RETRY_S", "MAX_BACKOFF_S"):
+    for name in ("EVALUATION_INTERVAL_S", "RETRY_S", "RETRY_CEILING_S"):
         monkeypatch.setattr(watch, name, 0.02)
 
 
@@ -107,7 +107,7 @@ async def test_webhook_outage_blocks_nothing_logs_once_and_ends_with_current_ale
     node.ether, pager.status = 0.01, 503
     with capture_logs() as logs:
         async with watched(node, at_once(pager.url, token)):
-            await pager.until(lambda one: one.refusal_counts >= 5)
+            await pager.until(lambda one: one.refused >= 5)
             await node.until_looked_at()
             node.evidence_at = time.time()
             await node.until_looked_at()

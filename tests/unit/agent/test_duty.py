@@ -39,10 +39,10 @@ TO_SIGN = UnsignedAttestation(
 
 
 def evidence(
-    phase_type: PhaseType = PhaseType.IMMEDIATE, known_s: float = 1.0, **changes: Any
+    phase_type: PhaseType = PhaseType.IMMEDIATE, open_for_s: float = 1.0, **changes: Any
 ) -> ChainSnapshot:
     view = samples.view(phase_type, **changes)
-    return ChainSnapshot(view, samples.TABLE, samples.phase(phase_type), open_for_s=known_s)
+    return ChainSnapshot(view, samples.TABLE, samples.phase(phase_type), open_for_s=open_for_s)
 
 
 def turn_of(round: int) -> Any:

@@ -117,7 +117,7 @@ async def insist(sender: TransactionSender, call: Call, after_s: float) -> None:
 
 def impatient_sender(
     model: AccountModel,
-    patience_s: float = PATIENCE_S,
+    fee_bump_after_s: float = PATIENCE_S,
     timeout_s: float = TIMEOUT_S,
     budget: int | None = None,
 ) -> TransactionSender:
@@ -125,7 +125,7 @@ def impatient_sender(
         model,  # type: ignore[arg-type]
         THIRD_PARTY,
         timeout_s=timeout_s,
-        nonces=NonceTracker(fee_bump_after_s=patience_s, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
+        nonces=NonceTracker(fee_bump_after_s=fee_bump_after_s, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
         spending=Spending(max_fee_gwei=CAP_GWEI, budget=Budget(budget)),
     )
 

@@ -114,7 +114,7 @@ def test_a_notice_of_several_lines_and_its_parameters_are_read_with_their_own_er
         "utf-8",
     )
     one, two = generator.errors.parse_errors(path)
-    assert (one.group, one.notice, one.parameters[0].introduction) == (
+    assert (one.group, one.notice, one.parameters[0].description) == (
         "Group",
         "First line, second.",
         "What it is.",

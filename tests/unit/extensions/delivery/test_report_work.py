@@ -191,7 +191,7 @@ class Elsewhere:
         self._answer()
         return number in self.delivered or (named is None and number in self.to_predecessor)
 
-    async def certified(self, request: ReportRequest, *_: object) -> CertifiedReport:
+    async def certify(self, request: ReportRequest, *_: object) -> CertifiedReport:
         self.asked.append(request)
         return CertifiedReport(request.number.to_bytes(32, "big"), CERTIFICATE)
 
