@@ -33,7 +33,7 @@ T = TypeVar("T")
 RECONNECT_DELAY_S = 1.0
 """Seconds to wait before reconnecting to an aggregator that disconnected or has no value yet."""
 READ_TIMEOUT_S = 45.0
-"""The read timeout. Aggregators send keep-alives, so a longer silence means that the connection is dead."""
+"""The read timeout. Aggregators send keep-alive comments, so a longer silence means that the connection is dead."""
 MAX_LINE_BYTES = 256 * 1024
 """The maximum length of a line in an aggregator's event stream."""
 SSE_DATA_PREFIX = b"data:"
