@@ -22,7 +22,7 @@ class Pager:
     """What it answers to those."""
     heard: list[dict[str, Any]] = field(default_factory=list)
     """Every notice that it has taken."""
-    refusal_counts: int = 0
+    refused: int = 0
     _news: asyncio.Condition = field(default_factory=asyncio.Condition)
 
     async def take(self, request: web.Request) -> web.Response:
@@ -33,7 +33,7 @@ class Pager:
             if status == 200:
                 self.heard.append(await request.json())
             else:
-                self.refusal_counts += 1
+                self.refused += 1
             self._news.notify_all()
         return web.Response(status=status)
 

@@ -182,9 +182,7 @@ class Service:
 
     async def _events_not_acted_on_once(self) -> list[str]:
         found = await self.results_for_events()
-        wrong = {
-            one: found[one] for one in {*self.happened, *found} if found[one] != (one in self.scan_events)
-        }
+        wrong = {one: found[one] for one in {*self.happened, *found} if found[one] != (one in self.happened)}
         return [f"event {number} was acted on {times} times" for number, times in sorted(wrong.items())]
 
     async def in_words(self) -> str:
