@@ -57,7 +57,9 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
 
 nav:
-  - Introduction: index.md
+  - Introduction:
+      - index.md
+      - FAQ: faq.md
   - Tutorial: tutorial.md
   - Concepts:
       - concepts/phases.md
