@@ -16,7 +16,10 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
-from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count, find_execution_number
+from hourglass.extensions.delivery.contracts.execution_numbers import (
+    find_execution_number,
+    read_execution_count,
+)
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,
@@ -202,7 +205,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     async def _require_payment(
         self, arguments: DeliveryArguments, call: DeliverResult, sender: Address, after_pool: bool
     ) -> None:
-        """Raise `ChainError(DELIVERY_UNPAID)` unless the workflow's creator would reimburse all of the delivery's gas."""
+        """Raise `ChainError(DELIVERY_UNPAID)` unless the workflow's creator would reimburse all of the delivery's
+        gas."""
         phase, vault = await self.chain.phase(arguments.execution_id, arguments.phase_index), None
         workflow = None if phase is None else await self.chain.workflow(phase.workflow_id)
         if workflow is not None:
@@ -217,7 +221,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         if price > max_gas_price_wei or cost > available:
             detail = (
                 f"The delivery costs {ETHER.format_amount(cost)}, but {workflow.creator} currently reimburses up to "
-                f"{ETHER.format_amount(available)}, at a gas price of at most {max_gas_price_wei / WEI_PER_GWEI:g} gwei."
+                f"{ETHER.format_amount(available)}, at a gas price of at most "
+                f"{max_gas_price_wei / WEI_PER_GWEI:g} gwei."
             )
             raise ChainError(Reason.DELIVERY_UNPAID, detail)
 

@@ -15,12 +15,12 @@ from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
-    StartedExecution,
-    EventSchedule,
     EventScan,
+    EventSchedule,
     NotStarted,
     Occurrence,
     Run,
+    StartedExecution,
     StartOccurrence,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
@@ -118,7 +118,8 @@ class LogBasedSchedules(ABC):
         return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
-        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None."""
+        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is
+        None."""
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_from(newest, waiting) if since is None else since

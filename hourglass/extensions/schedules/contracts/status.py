@@ -134,7 +134,8 @@ def _describe_state(
         )
     if not schedule.can_pay:
         underfunded = (
-            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not cover the cost "
+            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not "
+            "cover the cost "
             "of a start."
         )
         return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))

@@ -11,8 +11,8 @@ from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
     ScheduleStatus,
-    latest_missed_run,
     describe_schedule,
+    latest_missed_run,
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
