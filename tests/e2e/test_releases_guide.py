@@ -61,7 +61,7 @@ def add_dependency(project: Path, wheels: Path) -> None:
 
 def price_in(output: str) -> int:
     """Return the result of `agree` that `workflow execute` printed."""
-    (result,) = re.findall(r"^.*\bagree\b.*COMPLETED.* ([\d,]+) *$", output, re.MULTILINE)
+    (result,) = re.findall(r"^result +([\d,]+)", output, re.MULTILINE)
     return int(result.replace(",", ""))
 
 

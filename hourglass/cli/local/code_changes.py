@@ -92,7 +92,7 @@ class ReloadWatcher:
         for name in released.values():
             _print_with_time(
                 f"{escape(name)} runs a published release, which this edit does not change. Publish again, or return "
-                "to your files with `hourglass workflow register`."
+                "to your files with `hourglass workflow register FILE --without-release`."
             )
         for spec in redefined:
             if spec not in self.schedules and spec not in released:
