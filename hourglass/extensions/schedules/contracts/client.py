@@ -171,7 +171,8 @@ class EvmSchedules(LogBasedSchedules):
         self._certifiable_until[started] = now + TABLE_CHECK_INTERVAL_S
 
     async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
-        """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it fails."""
+        """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it
+        fails."""
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = await self.chain.fees()

@@ -130,7 +130,8 @@ class ScheduleList:
 
 
 def serving_priority(overview: Overview) -> tuple[bool, bool, int]:
-    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by deposit."""
+    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by
+    deposit."""
     return (
         not overview.is_creator_owned,
         not (overview.can_pay and overview.is_registered),
