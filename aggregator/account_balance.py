@@ -62,7 +62,10 @@ class AccountBalance:
         """
         me, listed = self.sender.account.address, await self._read_or_none(self.chain.aggregators())
         if listed is not None and me not in listed:
-            raise ChainError(Reason.AGGREGATOR_UNLISTED, f"The aggregator's account is {me}.")
+            raise ChainError(
+                Reason.AGGREGATOR_UNLISTED,
+                f"The aggregator's account {me} is not on the state machine's aggregator allowlist.",
+            )
 
     async def _read_or_none(self, read: Awaitable[T]) -> T | None:
         """Await a chain read. Return None if it fails, times out, or the endpoint serves the wrong chain.

@@ -1,4 +1,7 @@
-"""Notifies watchers that state has changed. Notifications carry no data, so watchers reread and miss nothing."""
+"""Notifies watchers that the node's state has changed.
+
+A notification carries no data. The watcher reads the current state again, so it cannot miss an update.
+"""
 
 import asyncio
 from collections.abc import Iterator
@@ -17,7 +20,7 @@ class ChangeSignal:
     """True once the node is shutting down and watchers should exit."""
 
     def notify(self, execution_id: ExecutionId | None = None) -> None:
-        """Wake the watchers of an execution. With None, for a change to the node or chain, wake all watchers."""
+        """Wake the watchers of one execution, or all watchers if no execution is given."""
         for event, wanted in self._watchers.items():
             if execution_id is None or wanted is None or wanted == execution_id:
                 event.set()
@@ -29,7 +32,10 @@ class ChangeSignal:
 
     @contextmanager
     def watch(self, execution_id: ExecutionId | None) -> Iterator[asyncio.Event]:
-        """Yield an event that is set when the execution changes, or on any change for None. The caller clears it."""
+        """Yield an `asyncio.Event` that is set whenever the execution changes. The caller must clear the event.
+
+        If no execution is given, the event is set on every change.
+        """
         event = asyncio.Event()
         self._watchers[event] = execution_id
         try:

@@ -35,7 +35,9 @@ class EventSubscriber(Protocol):
     """
 
     async def begin(self, first: BlockNumber) -> None:
-        """Discard all state. Events follow from block `first` onward, and older ones are backfilled later."""
+        """Discard all state. The dispatcher then sends events from block `first` onward, and backfills older events
+        later.
+        """
         ...
 
     def add(self, logged: Any) -> None:

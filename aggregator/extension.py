@@ -40,14 +40,17 @@ class Core:
     config: AggregatorConfig
     chain: Chain
     sender: TransactionSender
-    """The node's account. Send through `order`, which applies priorities and spending limits."""
+    """The transaction sender for the node's account.
+
+    Extensions should send transactions through `order` instead, which applies priorities and spending limits.
+    """
     order: SendingOrder
     turns: LeaderRotation
     """The leader rotation."""
     edges: SessionDependencies
     """The bus, signature verification and other I/O dependencies."""
     source: PhaseSource
-    """Executions, workflows and their sponsors."""
+    """The source of data about executions, their workflows and their sponsors."""
     phases: PhaseWork
     speculation: SpeculativeExecutor
     streams: Streams
@@ -87,9 +90,10 @@ class Extension(Protocol):
         return {}
 
     async def cause_of(self, call: Call) -> Cause | None:
-        """Return who sponsors one of the extension's calls, or None for any other call.
+        """Return the sponsor category of a contract call that this extension makes, or None for any other call.
 
-        The cause selects the spending limit. A call that no extension classifies counts as `Cause.CREATOR`.
+        The category determines which spending limit applies. A call that no extension classifies counts as
+        `Cause.CREATOR`.
         """
         return None
 

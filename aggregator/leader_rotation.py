@@ -29,20 +29,32 @@ from messages.subjects import VERB_OF
 from messages.types import Attestation
 
 BLOCKS_PER_TURN = 2
-"""Minimum turn length in blocks. The leader's transaction can just miss the next block, and not every endpoint exposes
-the mempool, so an earlier failover could pay for a revert.
+"""Minimum length of a leader's turn, in blocks.
+
+The leader's transaction can narrowly miss the next block, and a backup cannot always see that transaction in the
+mempool. A backup that took over sooner could send a duplicate, which would revert and waste gas.
 """
 QUORUM_LATENCY_WINDOW = 8
-"""Number of recent phases sampled for load. We use the fastest: message loss slows some phases, overload slows all."""
+"""Number of recent phases whose time to quorum is used to estimate the operators' load.
+
+The estimate uses the fastest of these phases. Lost messages slow down only some phases, whereas overload slows down all
+of them.
+"""
 MAX_REQUEST_RETRIES_PER_S = 10
 """Maximum rate, across all sessions, of repeating requests that have had no response."""
 DAY_S = 86_400.0
 FIRST_DELAY_S = 2.0
 """Initial backoff after a local failure, such as high fees, an exhausted budget or an endpoint error."""
 SPEND_CAP_RETRY_S = 60.0
-"""Retry delay for a transaction blocked by the spending limit for unsponsored executions. Thousands may be waiting."""
+"""Retry delay for a transaction that the spending limit for unsponsored executions has blocked.
+
+The delay is long because thousands of such transactions may be waiting.
+"""
 FINAL_ATTEMPT_DELAY_S = 600.0
-"""Delay before the last permitted paid attempt, so that a lagging endpoint no longer simulates on stale state."""
+"""Minimum delay before a job's last attempt, after earlier attempts have reverted on-chain.
+
+The delay lets a lagging RPC endpoint catch up, so that the last attempt is simulated against current state.
+"""
 RECHECK_BACKOFF_FACTOR = 4
 """Backoff factor for rechecking a completed job, which a reorg may have undone."""
 MAX_RECHECK_INTERVAL_S = 1_800.0
@@ -52,7 +64,7 @@ INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S = 0.1, 5.0
 
 @dataclass(slots=True)
 class OperatorLoad:
-    """An estimate of how busy the operators are, shared by all sessions so that open ones also adapt."""
+    """An estimate of how busy the operators are. All sessions share one instance and adapt their retry intervals to it."""
 
     unanswered: set[int] = field(default_factory=set)
     """IDs of the sessions that have sent a request and received no response yet."""
@@ -124,15 +136,19 @@ class RetryPolicy:
     """Time to wait for a completed job's events, including confirmations, before querying the contract again."""
     max_attempts: float = float("inf")
     max_paid_attempts: float = float("inf")
-    """Maximum transactions that may revert after a successful simulation. Each costs gas, and a contract can force
-    this.
+    """Maximum number of a job's transactions that may revert on-chain after a successful simulation.
+
+    Each such revert costs gas, and a malicious contract can cause one on purpose.
     """
 
 
 DELIVERY_RETRY_POLICY = RetryPolicy(
     initial_backoff_s=15.0, max_backoff_s=3_600.0, event_timeout_s=60.0, max_attempts=32, max_paid_attempts=3
 )
-"""Retry policy for deliveries, which gives a consumer about a day to recover. `redeliver_s` overrides `first_s`."""
+"""Retry policy for deliveries. A failing consumer contract has about a day to recover.
+
+The `redeliver_s` setting overrides `initial_backoff_s`.
+"""
 MAX_UNSPONSORED_REVERTS = 2
 """Maximum failed transactions for unsponsored results to one consumer since its last successful delivery."""
 FEED_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=60.0)
@@ -146,8 +162,7 @@ SESSION_RETRY_POLICY = RetryPolicy(initial_backoff_s=1.0, max_backoff_s=1.0, max
 
 
 def backoff_s(failures: int, first_s: float, longest_s: float) -> float:
-    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at
-    `max_duration_s`."""
+    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at `longest_s`."""
     return float(min(first_s * 2 ** min(max(failures - 1, 0), 64), longest_s))
 
 
@@ -252,7 +267,11 @@ class AddressBackoff:
         self._by_address[address] = failures, now + backoff_s(failures, self.first_s, self.longest_s)
 
     def record_success(self, address: Address) -> None:
-        """Reduce the failure count by one. A full reset would let a contract evade backoff by alternating outcomes."""
+        """Reduce the address's failure count by one.
+
+        If a success reset the count to zero, a contract could avoid the backoff by alternating between success and
+        failure.
+        """
         failures, until = self._by_address.pop(address, (0, 0.0))
         if failures > 1:
             self._by_address[address] = failures - 1, until
@@ -290,9 +309,12 @@ FIRST_PHASE = PhaseIndex(0)
 ALLOWLIST_POLL_INTERVAL_S = 60.0
 """Interval between reads of the contract's aggregator allowlist."""
 MAX_FAILOVER_DELAY_DIVISOR = 4
-"""A busy leader can postpone failover for at most 1/4 of the time until the phase's deadline."""
+"""Limits how long an active leader can postpone failover: at most 1/4 of the time until the phase's deadline."""
 MAX_TRACKED_PHASES = 4_096
-"""Maximum phases remembered as led by other nodes. They are kept after ending, because responses can arrive late."""
+"""Maximum number of tracked phases that other aggregators lead.
+
+A phase stays tracked after it has ended, because operators' responses can arrive late.
+"""
 
 ATTESTATION_VERB = VERB_OF[Attestation]
 
@@ -372,10 +394,12 @@ class FailoverTracker:
         self._last_active_at[aggregator] = now
 
     def failover_at(self, seen_at: float, delay_s: float, left_s: float, before: Iterable[Address]) -> float:
-        """Return the time at which this node takes over a phase first seen with `left_s` until its deadline.
+        """Return the time at which this node takes over a phase from the aggregators that precede it in the rotation.
 
-        Failover occurs `delay_s` after the phase was seen, or after the latest activity of a preceding aggregator, up
-        to a cap. A leader that is merely busy therefore does not cause duplicate work.
+        The node takes over `delay_s` after it first saw the phase. Each sign of activity from a preceding aggregator
+        restarts that delay, so that a slow but working leader is not duplicated. The total wait is limited to `delay_s`
+        or a quarter of `left_s`, whichever is longer. `left_s` is the time that remained until the deadline when the
+        phase was first seen.
         """
         latest = max(
             (self._last_active_at.get(aggregator, seen_at) for aggregator in before), default=seen_at

@@ -23,7 +23,10 @@ from messages.wire import Message
 MIN_PHASE_SAMPLES = 3
 """Minimum number of phases for meaningful statistics."""
 PARTICIPATION_WINDOW = 32
-"""Recent attempts per operator set used to measure participation. The window keeps one miss from raising an alert."""
+"""Number of recent attempts per operator set over which participation is measured.
+
+Averaging over several attempts prevents a single missed signature from raising an alert.
+"""
 WEI_PER_ETHER = 10**18
 
 COMMON = CommonMetrics.for_node("aggregator")
@@ -243,7 +246,11 @@ class AggregatorMetrics:
         yield TRANSACTIONS.with_samples(self._transactions)
 
     def refusals(self, refused: Counter[Reason]) -> Family:
-        """Return the refusals metric: the sessions' problems plus `refused`, the messages that reached no session."""
+        """Return the metric that counts refusals and rejected responses by reason code.
+
+        The metric sums the problems that sessions recorded and `refused`, which counts messages rejected before they
+        reached a session.
+        """
         return count_by_reason(REFUSALS, self.session_problems + refused)
 
 

@@ -66,22 +66,25 @@ from messages.subjects import STREAMS
 GAS_COST_TTL_S = 10.0
 """How long gas prices are cached for uses that tolerate slightly stale values."""
 BALANCE_CHECK_TTL_S = 300.0
-"""How long alerts reuse a passed balance check, unless the account spends in the meantime."""
+"""Seconds for which alert evaluation reuses a successful balance check. Spending by the account forces a new check."""
 ALLOWLIST_CHECK_TTL_S = 3_600.0
-"""How long alerts reuse a passed allowlist check, unless `LeaderRotation` reads a changed allowlist."""
+"""Seconds for which alert evaluation reuses a successful allowlist check. A changed allowlist forces a new check."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Contracts:
-    """Optional contracts and chain reads of the core, besides the state machine."""
+    """Optional contract clients and chain reads that the node uses in addition to the state machine."""
 
     mailbox: TaskMailbox | None = None
     initiators: Initiators | None = None
     """Reads the accounts that start executions, to determine their sponsors."""
     committed_at: CommittedAt | None = None
-    """Reads commitments from the judge contract. If None, no evidence across rounds is collected."""
+    """Reads the time at which an operator committed to the `EquivocationJudge` contract.
+
+    If None, the node collects no evidence of equivocation across rounds.
+    """
     number_of: SequenceNumberReader | None = None
     """Reads an execution's sequence number. Without it, streams run but the API serves no proofs of their values."""
 
@@ -153,7 +156,7 @@ def _build_node(
     factories: Sequence[ExtensionFactory],
     stopping: asyncio.Event,
 ) -> "AggregatorNode":
-    """Construct the core, then the extensions, then the dispatchers that pass events and responses to both."""
+    """Build the node: first its core components, then the extensions, and last the event and response dispatchers."""
     forecast: Signal[[AttemptContext]] = Signal()
     conflict_proven: Signal[[Equivocation]] = Signal()
     missed_events: Signal[[]] = Signal()

@@ -32,9 +32,10 @@ StoredNonSigners = Callable[[OperatorSetId, ReferenceTimestamp, Collection[int]]
 
 @dataclass(slots=True)
 class NonSignerProofs:
-    """Tracks which non-signers the verifier has stored, based on this process's own certificates.
+    """Tracks which non-signers the certificate verifier has cached, based on the certificates that this node built.
 
-    A wrong guess costs only an unnecessary wait or the gas of one proof.
+    The record is only an estimate. If it is wrong, the node waits for a signature unnecessarily or pays for one extra
+    proof.
     """
 
     costs: CachedRead[GasCosts] | None = None
@@ -56,7 +57,7 @@ class NonSignerProofs:
             self._absent[execution_id] = absent
 
     def absent_in(self, execution_id: ExecutionId) -> frozenset[Address]:
-        """Return the operators for which this execution has already waited."""
+        """Return the operators that missed the grace period for late signatures in an earlier phase of this execution."""
         return self._absent.get(execution_id, frozenset())
 
     def record_proven(self, terms: AttemptContext, decision: Decision) -> None:
@@ -94,7 +95,10 @@ class NonSignerProofs:
         return certificate.without_proofs_of(stored) if stored else certificate
 
     def invalidate(self, terms: AttemptContext) -> None:
-        """Clear the cached confirmations after a failed submission, because a reorg may have undone them."""
+        """Forget which non-signers the verifier has cached.
+
+        Called after a failed submission, because a reorg may have removed the transactions that cached them.
+        """
         self._stored.pop(_table_of(terms), None)
 
     def _stored_in(self, table: Table) -> frozenset[int]:

@@ -12,11 +12,17 @@ BACKLOG_THRESHOLD = 500
 FREE_BYTES = 1024 * 1024
 """Base allowance per operator and period, in bytes."""
 MEDIAN_MULTIPLIER = 10
-"""Additional allowance as a multiple of the median volume, because some operators serve more sets than others."""
+"""Each operator may also send this multiple of the median operator's traffic.
+
+The margin is needed because some operators serve more operator sets than others.
+"""
 MESSAGE_OVERHEAD_BYTES = 4_096
 """Fixed cost charged per message in addition to its size, for processing overhead."""
 INITIAL_BAN_S = 60.0
-"""Length of the first ban. Repeat bans are longer, because each new flood delays the other operators briefly."""
+"""Seconds for which a flooding operator is ignored the first time.
+
+The time grows with each further flood, because every flood briefly delays the other operators' responses.
+"""
 BAN_BACKOFF_FACTOR = 4
 MAX_BAN_S = 960.0
 MAX_TRACKED_OPERATORS = 4_096
@@ -37,7 +43,11 @@ class OperatorTraffic:
 
 @dataclass(slots=True)
 class OperatorIntake:
-    """Traffic accounting by the operator address in a message's subject, which a secured bus authenticates."""
+    """Counts the traffic of each operator.
+
+    The operator is identified by the address in a message's subject. A bus with access control authenticates that
+    address.
+    """
 
     traffic: dict[str, OperatorTraffic] = field(default_factory=dict)
     """Counters by hexadecimal address. `OTHERS` holds invalid addresses and those beyond `MAX_TRACKED_OPERATORS`."""

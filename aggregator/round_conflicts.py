@@ -1,8 +1,10 @@
-"""Detects operators that sign different results in rounds that must have the same result (`shares_result`).
+"""Detects operators that sign different results in rounds that must have the same result (see `shares_result`).
 
-A session sees either the speculative rounds of a phase or its regular ones, so detection spans sessions. Signers of
-earlier releases can produce such a pair honestly, so a pair becomes evidence only if the operator's commitment to the
-judge contract covers it.
+One session sees only a phase's speculative rounds or only its regular rounds, so this module compares signatures across
+sessions.
+
+An honest operator that runs an earlier release can sign such a conflicting pair. A pair therefore counts as evidence
+only if the operator has committed to the `EquivocationJudge` contract and that commitment applies to the pair.
 """
 
 import asyncio
@@ -26,16 +28,22 @@ from messages.types import Attestation
 MAX_OPERATORS = 512
 """Operators whose signatures are remembered; the one that has been silent longest is dropped first."""
 MAX_BYTES_PER_OPERATOR = 128 * 1024
-"""Enough for about 250 small results per operator. A flooding operator evicts only its own entries."""
+"""Memory limit for one operator's attestations, enough for about 250 small results.
+
+The limit is per operator, so an operator that floods the node cannot evict other operators' attestations.
+"""
 ATTESTATION_BYTES = 512
 """The size charged for an attestation, in addition to its result."""
 MAX_RESULTS = 4
-"""Different results remembered per phase or tick. More than two, because some may have invalid signatures."""
+"""Maximum number of different results stored per operator for one phase or tick.
+
+Two results prove a conflict, but more are stored because some may turn out to have invalid signatures.
+"""
 MAX_SUSPECTS = 8
 """Maximum conflicting pairs per operator queued for verification, which costs pairings."""
 
 Subject = tuple[ObservationSlot, InputsHash, ReferenceTimestamp]
-"""A phase attempt or tick, with the inputs and operator table under which it has one result."""
+"""The key under which attestations are compared: a phase attempt or tick, its inputs hash and its operator table."""
 CommittedAt = Callable[[Address], Awaitable[ChainTime | None]]
 """Reads the time of an operator's commitment from the judge. Raises ChainError."""
 
@@ -50,7 +58,9 @@ class RecentSignatures:
     size_bytes: int = 0
     suspects: deque[Equivocation] = field(default_factory=partial(deque, maxlen=MAX_SUSPECTS))
     coverage: tuple[ReferenceTimestamp, bool] | None = None
-    """The latest conflict's table timestamp, and whether a commitment covers it. Later commitments cannot change that.
+    """A cached check of the operator's commitment: an operator table's timestamp, and whether the commitment applies.
+
+    The result for a given table never changes, even if the operator commits later.
     """
 
     def add(self, attestation: Attestation) -> list[Attestation]:

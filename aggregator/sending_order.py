@@ -10,10 +10,13 @@ from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.transactions.pricing import Cause
 
 MAX_YIELD_S = 10.0
-"""Maximum time that a transaction yields to higher priorities, which prevents starvation."""
+"""Maximum time that a transaction waits for higher-priority transactions. The limit prevents starvation."""
 POLL_S = 0.1
 MAX_UNSPONSORED_IN_FLIGHT = 64
-"""Maximum unpaid, unsponsored transactions in flight. Each one queued for the account delays all others."""
+"""Maximum number of in-flight transactions for unsponsored executions that paid no fee.
+
+An account's transactions are mined in nonce order, so each of these delays all later ones.
+"""
 
 SendFor = Callable[[Call, Cause], Awaitable[Receipt]]
 
@@ -48,7 +51,10 @@ class SendingOrder:
     )
 
     async def send_urgent(self, call: Call) -> Receipt:
-        """Send a call that phases depend on, at the highest priority unless it is unpaid. Raises ChainError."""
+        """Send a call that a phase needs in order to make progress. Raises ChainError.
+
+        The call gets the highest priority, unless its execution is unsponsored and paid no fee.
+        """
         return await self._send(call, Priority.CERTIFICATES)
 
     async def send_deferred(self, call: Call) -> Receipt:

@@ -137,9 +137,13 @@ class SessionDriver:
     closed_at: float | None = None
     """The event loop time at which the session closed, or None while it is open."""
     reported_closed_at: float | None = None
-    """Event loop time of the first revert that reported the attempt as closed. A successful transaction clears it."""
+    """The event loop time at which a revert first showed that the contract had already closed the attempt.
+
+    A successful transaction resets the value to None.
+    """
     resync_count: int = 0
-    """The number of history rereads triggered by this session's missing closing event."""
+    """The number of times that this session made the node reread the chain's history to find the attempt's end event.
+    """
     diagnostics: SessionDiagnostics = field(default_factory=SessionDiagnostics)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     _inbox: list[Event] = field(default_factory=list)
@@ -264,7 +268,7 @@ class SessionDriver:
         return effects
 
     def _update_load(self) -> None:
-        """Update the shared operator load estimate. It is called only until quorum, as later responses add nothing."""
+        """Update the shared estimate of the operators' load from this session's response times."""
         load, terms = self.session.pace.load, self.session.terms
         if Step.ASKED in self.steps.at and not self.answers.at:
             load.unanswered.add(id(self))
@@ -323,7 +327,7 @@ class SessionDriver:
             self._publishing.discard(message)
 
     async def _propose(self, effect: SignProposal | SignSeries) -> None:
-        """Sign a proposal and queue it. If the signer fails, as a remote one may, this node skips the round."""
+        """Sign a proposal and queue it for publication. If signing fails, this node does not propose in this round."""
         try:
             self.put(ProposalSigned(await asyncio.to_thread(self._sign, effect)))
         except SignerError as error:

@@ -23,7 +23,7 @@ READ_TIMEOUT_S = 1.0
 """Timeout for sponsorship reads. On timeout, the current transaction is treated as unsponsored."""
 
 Classifier = Callable[[Call], Awaitable[Cause | None]]
-"""Returns the cause of an extension's own call, and None for any other call."""
+"""A function that returns the sponsor category of an extension's contract call, or None for any other call."""
 
 
 class Executions(Protocol):
@@ -75,7 +75,10 @@ class SponsorshipResolver:
         self._classifiers.append(classifier)
 
     async def cause_of(self, call: Call) -> Cause:
-        """Classify a call. It counts as a third party's if the chain does not respond in time."""
+        """Return the sponsor category of a contract call.
+
+        If the execution's sponsor cannot be read in time, the call counts as unsponsored.
+        """
         if isinstance(call, SubmitPhaseResult | CheckPhaseTimeout):
             started = await self.sponsorship_of(call.execution_id)
             return Cause.STRANGER if started is None else started.cause
@@ -97,7 +100,7 @@ class SponsorshipResolver:
             self._executions.prefetch({execution_id})
 
     async def sponsorship_of(self, execution_id: ExecutionId) -> ExecutionSponsorship | None:
-        """Return who caused the execution, or None if the chain does not respond in time."""
+        """Return the execution's sponsor category and its workflow's creator, or None if the chain read times out."""
         if (creator := self.source.creator_that_started(execution_id)) is not None:
             return ExecutionSponsorship(Cause.CREATOR, creator)
         return (await self._executions.look_up((execution_id,), READ_TIMEOUT_S)).get(execution_id)
@@ -114,7 +117,7 @@ class SponsorshipResolver:
 
     @property
     def authorization(self) -> Authorization:
-        """The checks of which accounts a workflow's creator trusts."""
+        """The `Authorization` object that checks which accounts may start executions for a workflow's creator."""
         return Authorization(self.source.chain, self.initiators)
 
 

@@ -96,9 +96,10 @@ class NodeReport:
         return [_as_data(equivocation) for equivocation in tuple(self.node.accusations.found.values())]
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
-        """Return the latest recorded reason why an operator did not sign, for alerts. Other labels return None.
+        """Return the error that explains an alert about an operator: the latest reason why the operator did not sign.
 
-        The operator's free-text detail is omitted, so that untrusted text does not reach the on-call engineer.
+        Returns None unless `label` is "operator". The operator's free-text detail is omitted, because alerts must not
+        contain untrusted text.
         """
         if label != "operator":
             return None
@@ -119,7 +120,7 @@ class NodeReport:
         return None if self.node.tasks is None else list(self.node.tasks.all_drivers())
 
     def result_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
-        """Return the extensions' state of each result of an execution."""
+        """Return the state that extensions report for each result of an execution, such as its delivery state."""
         states: dict[PhaseIndex, str] = {}
         for extension in self.node.extensions:
             states |= extension.result_states(execution_id)

@@ -48,7 +48,10 @@ class ProvenStreamValue:
     rule: UpdateRule | None
     """The rule for when to update the stream's feeds, or None if it has no feeds."""
     certificate_gas: int = 0
-    """The gas that an update may use beyond its feed's `gas_limit`, for absent operators or ECDSA signers."""
+    """Extra gas that a feed update may use in addition to the feed's `gas_limit`.
+
+    The extra gas pays for verifying the certificate's non-signers (BN254) or signers (ECDSA).
+    """
 
     @property
     def time(self) -> int:
@@ -71,7 +74,7 @@ class ProvenStreamValue:
 
 @dataclass(frozen=True, slots=True)
 class _ExecutionStart:
-    """The start parameters that an execution's ID commits to."""
+    """The parameters of an execution's start, from which the execution ID is computed."""
 
     workflow_id: WorkflowId
     creator: Address
@@ -137,7 +140,10 @@ class Streams:
             self.certified.emit(key, new)
 
     def find(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
-        """Return the stream for the named phase, or for the first phase with values. Return None if there is none."""
+        """Return the key of the workflow's stream with this payload, or None if no such stream has a value.
+
+        If `phase` is None, the stream with the lowest phase index is chosen.
+        """
         found = [
             key
             for key, value in self.latest.items()

@@ -67,13 +67,23 @@ from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
 USED_ROUND_STAKE_DIVISOR = 3
-"""A round counts as already proposed once more than 1/3 of the stake has signed in it. Less could be Byzantine."""
+"""A round counts as already proposed once more than 1/3 of the stake has signed in that round.
+
+A smaller share proves nothing, because Byzantine operators can sign without a proposal.
+"""
 
 MAX_ACCUSATIONS = 4
-"""Maximum equivocation checks per operator and slot. Each costs pairings, and the sender could be an impostor."""
+"""Maximum number of equivocation checks per operator and slot.
+
+The limit is needed because each check computes pairings, and anyone can send messages in an operator's name.
+"""
 
 MAX_NAMED_RECIPIENTS = 64
-"""Maximum operators named in a request. Beyond this it addresses everyone, so the largest inputs still fit."""
+"""Maximum number of operators that a request lists as recipients.
+
+A request for more operators is addressed to all of them instead. This leaves room in the message for the largest
+inputs.
+"""
 
 
 SignedContent = tuple[Slot, OperatorSetId, InputsHash, ReferenceTimestamp, bytes]
@@ -109,9 +119,15 @@ class ResponseCollector:
     double_signers: set[Address] = field(default_factory=set)
     """Operators proven to have signed two results across rounds. Their signatures still count."""
     signed_stale_forecast: set[Address] = field(default_factory=set)
-    """Operators that signed this speculative slot for other inputs or another table, and so cannot sign it again."""
+    """Operators that cannot sign this speculative slot, because they already signed it for a failed forecast.
+
+    That forecast had different inputs or a different operator table.
+    """
     in_other_round: set[Address] = field(default_factory=set)
-    """Operators that signed a handler's result in another speculative round. Earlier releases sign only the first."""
+    """Operators that signed the handler's result in a different speculative round than this session's.
+
+    Agents of earlier releases sign only in the first speculative round.
+    """
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
     _last_signed: tuple[SignedContent, MessageHash, Digest] | None = None
     """The last valid attestation content and its hashes, cached because most operators sign the same result."""
@@ -209,7 +225,10 @@ class ResponseCollector:
         return effects
 
     def _is_own_round(self, slot: Slot) -> bool:
-        """Return True if this session needs signatures in the slot's round."""
+        """Return True if this session collects signatures for the slot's round.
+
+        If the result comes from a proposal, a node collects signatures only for the rounds that it leads.
+        """
         terms = self.terms
         if self.agreement is AgreementMode.HANDLER or not terms.aggregators:
             return True
@@ -243,9 +262,9 @@ class ResponseCollector:
         return reason
 
     def _detect_equivocation(self, message: Attestation, digest: Digest) -> Effects:
-        """Return an `ReportEquivocation` effect if the operator has signed a different digest in the same slot.
+        """Return a `ReportEquivocation` effect if the operator has signed a different digest in the same slot.
 
-        The two signatures are evidence of equivocation only after the driver has verified both.
+        The two signatures count as evidence only after the session driver has verified both.
         """
         table, operator = self.terms.table, message.operator
         other = self.tally.find_conflict(operator, digest, message.slot.round)
@@ -328,7 +347,10 @@ class ResponseCollector:
         return not self._is_quorum(self.terms.table.weight_of(self.terms.table.members - refusing))
 
     def _forget_candidates(self) -> None:
-        """Drop candidates that the tally has discarded, because their round was abandoned or all signatures failed."""
+        """Drop the candidate results that the stake tally no longer tracks.
+
+        The tally discards a result when its round is abandoned or when all of its signatures are invalid.
+        """
         kept = set(self.tally.digests)
         for digest in [digest for digest in self._candidates if digest not in kept]:
             del self._candidates[digest]
@@ -341,7 +363,11 @@ class ResponseCollector:
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
     def on_certified(self, event: CertificateVerified) -> Effects:
-        """Record a verified certificate as the decision, or as a cheaper certificate for the existing decision."""
+        """Record a verified certificate.
+
+        The first certificate decides the slot's result. A later one replaces it with a cheaper certificate for the same
+        result.
+        """
         self._certifying = None
         if self.decision is not None:
             if event.digest == self.decision.digest:
@@ -451,9 +477,9 @@ class ResponseCollector:
         return (Certify(candidate.slot, digest, candidate.message_hash, signatures),)
 
     def _has_gathered_signatures(self, now: float) -> bool:
-        """Return False while a phase without a threshold is still gathering signatures.
+        """Return False while a phase without a stake threshold is still waiting for more signatures.
 
-        The wait lets the result with the most stake win, instead of the fastest response.
+        Without this wait, the fastest operator would decide the result. With it, the result with the most stake wins.
         """
         if self.terms.phase.consensus_threshold:
             return True
@@ -482,8 +508,9 @@ class ResponseCollector:
         return set(self.terms.table.members - self.tally.answered - refusing)
 
     def _seconds_to_deadline(self, now: float, clock: float) -> float:
-        """Return the seconds until the deadline: the lower of the local estimate and chain time, which lags between
-        blocks.
+        """Return the seconds until the deadline.
+
+        Chain time advances only with each block, so the local clock is also used, and the smaller estimate is returned.
         """
         terms = self.terms
         return terms.length_s - max(now - self.opened_at, clock - terms.started_at)
@@ -502,7 +529,10 @@ class ResponseCollector:
         return effects
 
     def _propose(self, now: float, clock: float, series: ProposedSeries | None) -> Effects:
-        """Propose a value if this node leads an unused round and has enough observations or a complete series."""
+        """Propose a value if this node leads a round that has had no proposal yet.
+
+        A proposal requires enough observations, or a complete tick series.
+        """
         match self.agreement:
             case AgreementMode.HANDLER:
                 return ()
@@ -528,10 +558,12 @@ class ResponseCollector:
         return (SignProposal(self.slot.in_round(round), chosen),)
 
     def _should_fail_over_early(self, current: Round, now: float) -> bool:
-        """True if round 1 should begin early, which agents accept.
+        """Return True if round 1 should begin before round 0 has timed out.
 
-        Either operators cannot sign round 0 because they signed another value speculatively, or no leader has proposed
-        a stream's tick in time.
+        This happens in two cases:
+
+        - Round 0 cannot reach quorum, because operators have already signed a different value speculatively.
+        - The leader of a stream's tick has not sent its proposal in time.
         """
         if not current and Reason.RESULT_SIGNED in self.rejections.values():
             return self.is_quorum_unreachable
@@ -551,7 +583,10 @@ class ResponseCollector:
         return everybody or self.timers.is_over(GracePeriod.LAST_OBSERVATIONS, now)
 
     def _is_round_used(self, round: Round) -> bool:
-        """Return True if signatures show that the round already had a proposal, possibly ours before a restart."""
+        """Return True if operators' signatures show that the round has already had a proposal.
+
+        This node may have sent that proposal itself before a restart.
+        """
         total, threshold = self.terms.table.total_weights[0], self.terms.phase.consensus_threshold
         # Byzantine stake is assumed to be below both the threshold and its complement.
         byzantine_bps = min(threshold, FULL_BASIS_POINTS - threshold)
@@ -572,7 +607,7 @@ class ResponseCollector:
         return self._candidates[digest]
 
     def reason_of(self, operator: Address) -> Reason | None:
-        """The problem to show for an operator, if any."""
+        """Return the reason code to display for the operator, or None if the operator has no problem."""
         return Reason.CONFLICTING if operator in self.double_signers else self.rejections.get(operator)
 
     @property
@@ -606,7 +641,10 @@ class ResponseCollector:
         return tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
 
     def _is_tick_value(self, result: bytes) -> bool:
-        """Return True if `result` is a valid tick value. An oversized one would make the series impossible to sign."""
+        """Return True if `result` is a valid tick value.
+
+        The size is checked too, because one oversized value would make the whole series too large to sign.
+        """
         try:
             self._schedule.certified_value(result)
         except ValueError:

@@ -55,7 +55,7 @@ class RefusalReceived:
 
 @dataclass(frozen=True, slots=True)
 class ConflictProven:
-    """There is verified evidence that an operator signed two results across rounds."""
+    """An event: verified evidence shows that an operator signed different results in two rounds."""
 
     operator: Address
     tick: Tick
@@ -93,7 +93,7 @@ class ChainTimeAdvanced:
 
     chain_time: ChainTime
     tick_time: float = 0.0
-    """The clock that schedules ticks, or 0 to use the chain time."""
+    """The current time on the clock that schedules ticks. 0 means that ticks follow the chain time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,11 +103,11 @@ class ResultDelivered:
 
 @dataclass(frozen=True, slots=True)
 class ProofCostRead:
-    """The current gas cost of proving non-signers to the verifier has been read."""
+    """An event: the driver has read the current gas cost of including non-signer proofs in a certificate."""
 
     gas_price_wei: int
     operator_gas: int
-    """Gas per non-signer that the verifier has not stored yet."""
+    """The gas needed to prove one non-signer that the certificate verifier has not cached yet."""
     proven: frozenset[Address]
     """Non-signers that the verifier has already stored for this operator table. They cost almost no gas."""
 
@@ -122,7 +122,10 @@ class SubmissionFailed:
 
 @dataclass(frozen=True, slots=True)
 class SubmissionMined:
-    """A transaction sent for this session was mined. A reorg can still remove it before its events are read."""
+    """An event: a transaction sent for this session was mined.
+
+    A reorg can still remove the transaction before the node reads its logs.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +133,7 @@ class TimerFired:
     """The timer requested with `WakeAfter` has fired."""
 
     tick_time: float = 0.0
-    """The clock that schedules ticks, or 0 to keep its previous value."""
+    """The current time on the clock that schedules ticks. 0 means that the session keeps the previous time."""
 
 
 Event = (

@@ -27,9 +27,15 @@ MIN_GRACE_S = 0.1
 GRACE_PHASE_DIVISOR = 20
 """The grace period for late signatures lasts at most 1/20 of the phase's time."""
 GRACE_TURN_DIVISOR = 4
-"""The grace period lasts at most 1/4 of a leader's turn, so that a backup that waited less does not fail over early."""
+"""The grace period lasts at most 1/4 of a leader's turn.
+
+A longer wait could make a backup aggregator take over while the leader is still waiting for late signatures.
+"""
 PROPOSER_TIMEOUT_DIVISOR = 3
-"""The first proposer of a stream's tick gets 1/3 of the tick, which may end before a second round would start."""
+"""The first leader of a stream's tick has 1/3 of the tick's duration to propose a value.
+
+A tick can be shorter than a regular round, so waiting for the round to end could miss the tick.
+"""
 
 MIN_CONDITION_POLLS = 300
 """Target minimum number of times that operators are asked to evaluate a condition before the deadline."""
@@ -39,7 +45,10 @@ MAX_CONDITION_POLL_INTERVAL_S = 15.0
 MAX_BACKOFF_MULTIPLIER = 8
 """Maximum backoff between repeated requests for results, as a multiple of the initial interval."""
 MIN_REQUESTS_PER_PHASE = 20
-"""Minimum number of requests during a long phase, even when operators are overloaded, because messages can be lost."""
+"""Minimum number of times that a request is sent during a long phase.
+
+The minimum applies even when operators are overloaded, because messages can be lost.
+"""
 
 
 class GracePeriod(Enum):
@@ -94,7 +103,10 @@ class SlotTimers:
         return self._has_elapsed(GracePeriod.LAST_SIGNATURES, self._grace_s(missing, left_s), now)
 
     def should_read_proof_cost(self) -> bool:
-        """Return True on the first call if the grace period depends on the gas price, which must then be read."""
+        """Return True if the caller must read the gas price, which determines the length of the grace period.
+
+        Only the first call can return True.
+        """
         is_needed = self.pace.grace_s is None and not self._has_requested_cost
         self._has_requested_cost = True
         return is_needed
@@ -111,13 +123,18 @@ class SlotTimers:
         return is_time
 
     def record_response(self, now: float) -> None:
-        """Record the latency of the first response to a request. Later ones would let slow operators inflate it."""
+        """Record how long the first response to the latest request took.
+
+        Later responses are ignored, so that slow operators cannot inflate the measured latency.
+        """
         if self._requested_at is not None:
             self._response_latency_s, self._requested_at = now - self._requested_at, None
 
     def request_now(self, now: float) -> None:
-        """Make a request due now and reset the backoff, since operators' endpoints may see the condition slightly
-        later.
+        """Make the next request due immediately, and reset the backoff for polling the phase's condition.
+
+        The reset causes quick retries, in case the operators' RPC endpoints see the condition slightly later than this
+        node.
         """
         self.next_request_at, self._condition_backoff = now, 1
 
@@ -143,7 +160,7 @@ class SlotTimers:
         )
 
     def _justified_wait_s(self, missing: Set[Address]) -> float:
-        """Return the wait, in seconds, that the gas saved by the missing signatures would justify."""
+        """Return how many seconds it is worth waiting for the missing signatures, given the gas that they would save."""
         cost = self.proof_cost
         if cost is None:
             return GRACE_S if missing else MIN_GRACE_S

@@ -1,4 +1,4 @@
-"""Computes a slot's current round, and the rounds in which this aggregator proposes. Pure."""
+"""Computes a slot's current round, and the rounds in which this aggregator proposes. Performs no I/O."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -35,10 +35,13 @@ class LeaderRounds:
     """The first round not yet considered, or None before the first call to `claim`."""
 
     def claim(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
-        """Return the latest unused round that this node leads and that began since the last call, or None.
+        """Return the round in which this node should propose, or None if there is none.
 
-        Skipped rounds count too: chain time advances by whole blocks, so with blocks longer than rounds, the current
-        round might never be this node's.
+        The result is the latest round that this node leads, that began since the last call, and that has had no
+        proposal.
+
+        That round may already have ended. Chain time advances one block at a time, so it skips rounds if blocks are
+        longer than rounds. A node that considered only the current round might then never propose.
         """
         terms, first = self.terms, self._next
         if first is None:

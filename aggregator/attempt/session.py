@@ -93,7 +93,10 @@ class PhaseSession:
     tick_tracker: TickTracker | None = None
     """The tick state of a CONTINUOUS phase, or None for other phase types."""
     _recovered_ticks: set[Tick] = field(default_factory=set)
-    """Ticks that had ended before this node requested them. An operator that is silent now may have responded then."""
+    """Ticks that had already ended when this node first requested them.
+
+    An operator that does not respond to such a late request may still have responded on time.
+    """
     _chain_time: ChainTime = ChainTime(0)
     _tick_time: float = 0.0
     _next_tick_at: float = NEVER
@@ -135,7 +138,11 @@ class PhaseSession:
         return tuple(effects)
 
     def absorb_chain_time(self, chain_time: ChainTime) -> bool:
-        """Record the chain time and return True, unless a tick, round or deadline requires a full event."""
+        """Record a new chain time without running the state machine, and return True.
+
+        Return False instead if the new time affects a tick, round or deadline. The caller must then send
+        `ChainTimeAdvanced`.
+        """
         terms = self.terms
         if terms.plan.ticks or terms.plan.observes or chain_time > terms.started.deadline:
             return False
@@ -166,7 +173,10 @@ class PhaseSession:
                 return collection.add_refusal(message)
 
     def _reject_unexpected(self, message: Observation | Attestation | Refusal) -> Effects:
-        """Reject a response for a slot with no collector: a tick that is over or not due, or an untriggered phase."""
+        """Reject a response for a slot that is not collecting responses.
+
+        The slot is either a tick that has ended or is not due yet, or a phase that is still waiting for its trigger.
+        """
         tick = message.slot.tick
         if self.tick_tracker is None:
             reason = Reason.PHASE_NOT_OPEN if tick == WHOLE_PHASE else Reason.WRONG_TICK
@@ -188,9 +198,9 @@ class PhaseSession:
         return bool(open_soon) and tick == open_soon[-1]
 
     def _reopen_missed_ticks(self, now: float) -> None:
-        """Reopen the abandoned ticks, because an operator reports that one of them was certified.
+        """Collect signatures again for the abandoned ticks, after an operator reported that one of them was certified.
 
-        Agents can resend their signatures from their journals. The series is not blocked in the meantime.
+        Agents resend their signatures from their journals. The reopened ticks do not delay the series.
         """
         if self.tick_tracker is None:
             return
@@ -246,8 +256,9 @@ class PhaseSession:
             self._next_tick_at = NEVER if change is None else now + change - self._tick_time + TIMER_MARGIN_S
 
     def _retry_not_due_ticks(self, now: float) -> None:
-        """Resend tick requests after a new block. Agents of earlier releases accept a tick only once chain time reaches
-        it.
+        """Resend the tick requests that agents rejected as too early. Called after each new block.
+
+        Agents of earlier releases accept a request for a tick only after the chain time has reached that tick.
         """
         for tick, collection in self.collections.items():
             if tick != WHOLE_PHASE and Reason.TICK_NOT_DUE in collection.rejections.values():
@@ -298,10 +309,11 @@ class PhaseSession:
         return (PublishRequest(self.terms.request(whole.slot, wanted)),) if absent else ()
 
     def _schedule_resubmission(self, now: float, least_s: float = 0.0) -> None:
-        """Schedule a resubmission with backoff, which takes place only if the session is still open by then.
+        """Schedule another submission of the result, with backoff.
 
-        The session closes when the node reads the result's event. A transaction removed by a reorg is therefore resent,
-        while one that only awaits confirmations fails in simulation and costs no gas.
+        The submission takes place only if the session is still open, and the session closes when the node reads the
+        result's event. If a reorg removed the first transaction, the result is therefore sent again. If that
+        transaction is only waiting for confirmations, the second submission fails in simulation and costs no gas.
         """
         if self.decision is not None and not self.past_deadline:
             after_s = backoff_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
@@ -407,8 +419,10 @@ class PhaseSession:
         return (Submit(decision.slot.round, decision.result, decision.certificate, is_contested),)
 
     def _is_contested(self, now: float) -> bool:
-        """Return True if another aggregator may have submitted. That is ruled out during this node's turn as first
-        leader.
+        """Return True if another aggregator may already have submitted the result.
+
+        The result is False if this node is the only aggregator. It is also False for the first submission of the
+        phase's leader, as long as the leader's turn has not ended.
         """
         terms = self.terms
         if terms.aggregators == (terms.me,):
@@ -456,7 +470,7 @@ class PhaseSession:
 
     @property
     def latest(self) -> ResponseCollector | None:
-        """The collector for the whole phase or series if it exists, otherwise that of the latest tick."""
+        """The response collector of the whole phase. While ticks are still running, the collector of the latest tick."""
         if not self.collections:
             return None
         return self.collections[WHOLE_PHASE if WHOLE_PHASE in self.collections else max(self.collections)]
@@ -503,12 +517,17 @@ class PhaseSession:
 
     @property
     def is_speculation_unsupported(self) -> bool:
-        """True if operators reject speculation for a cause that other executions of the workflow may share."""
+        """True if operators refuse speculative execution for a reason that may also apply to the workflow's other
+        executions.
+        """
         return self.is_speculation_blocked and not self.collections[WHOLE_PHASE].signed_stale_forecast
 
     @property
     def next_speculative_round(self) -> Round | None:
-        """The round in which to speculate again, if a failed forecast has used this one up and another is left."""
+        """The round in which to retry speculative execution, or None if there is no retry.
+
+        A retry is needed if operators already signed the current round for a forecast that turned out to be wrong.
+        """
         if not self.is_speculation_blocked or self.is_speculation_unsupported or self.terms.plan.observes:
             return None
         following = Round(self.terms.speculative_round + 1)

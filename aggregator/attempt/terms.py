@@ -36,17 +36,20 @@ class AttemptContext:
     gas_estimate_key: Hashable = None
     """Gas estimate cache key: attempts with equal keys cost the same gas to complete. None if that is unknown."""
     delay_s: float = 0.0
-    """How long this node waited as a backup before opening the attempt.
+    """The number of seconds that this node, as a backup aggregator, waited before it opened the attempt.
 
-    It is measured from the last operator signature sent to the leaders, if there was one.
+    If operators sent signatures to another aggregator during the wait, the time is counted from the last signature.
     """
     absent_before: frozenset[Address] = frozenset()
     """Operators that missed the grace period of an earlier phase of the execution, and have not signed since."""
 
     is_declined: bool = False
-    """True for an unsponsored stream, which this node declines because it could occupy the operators for days."""
+    """True if this node declines the attempt because the phase is a stream in an unsponsored execution.
+
+    Such a stream could keep the operators busy for days.
+    """
     certified: tuple[PhaseCertificate, ...] | None = None
-    """The unmined certificates that will start this phase, or None if it has already started on-chain."""
+    """For a speculative attempt, the certificates that will start this phase once they are mined. Otherwise None."""
     speculative_round: Round = FIRST_SPECULATIVE_ROUND
     """The round in which a handler's result is signed speculatively."""
 

@@ -29,7 +29,9 @@ class TickResponses:
     observers: tuple[Address, ...]
     signed: Mapping[Digest, SignedValue]
     rejections: Mapping[Address, Reason]
-    """The reason why each operator's response is missing or was rejected. Operators absent from all fields were silent.
+    """The reason why each operator's response is missing or was rejected.
+
+    An operator that appears in no field of this summary did not respond.
     """
 
 
@@ -84,8 +86,9 @@ class TickTracker:
     def is_missed(self, tick: Tick, now: float, chain_time: ChainTime) -> bool:
         """Return True if it is too late for the tick to reach quorum.
 
-        Operators keep signing until a block's timestamp passes the window. Streams and series that have ended do not
-        wait for that block, and use `now` instead.
+        Operators keep signing a tick until the chain time passes the tick's signing window, so this normally uses
+        `chain_time`. For a stream, or a series that has already ended, it is enough that the tick clock `now` has
+        passed the window.
         """
         if self.schedule.keeps_latest:
             return self.is_over(tick, now)
@@ -110,7 +113,9 @@ class TickTracker:
 
     @property
     def count(self) -> int:
-        """The number of certified ticks. A stream carries this count in its latest value."""
+        """The number of certified ticks. For a stream, the number is read from the latest value, which includes a
+        count.
+        """
         latest = self._values[max(self._values)] if self._values else None
         return latest.count if isinstance(latest, StreamValue) else len(self.certified)
 

@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import Address, Round, Tick
 
 
 class Step(StrEnum):
-    """The steps of a phase attempt, in order. A phase without observations skips two of them."""
+    """The steps of a phase attempt, in order. Phases without observations skip the steps that concern observations."""
 
     OPENED = "opened"
     ASKED = "asked"
@@ -89,7 +89,10 @@ class StepTimes:
 MAX_RESPONSES_PER_SESSION = 2_048
 """Maximum responses recorded per session: enough for six operators to observe and sign 168 ticks."""
 MIN_RESPONSES_PER_OPERATOR = 4
-"""Responses always kept per operator, however large the set: an observation and a signature for two rounds."""
+"""Minimum number of responses recorded per operator, even in a very large operator set.
+
+The number allows for one observation and one signature in each of two rounds.
+"""
 SHORT_HASH_BYTES = 8
 """Length of the hash that distinguishes values for display. It is too short to serve as proof."""
 
@@ -104,7 +107,7 @@ class ResponseKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ResponseRecord:
-    """The fields that distinguish one of an operator's responses from its others."""
+    """The identity of a response, used to tell an operator's new responses from repeats of earlier ones."""
 
     said: ResponseKind
     tick: Tick

@@ -87,7 +87,11 @@ class ConsoleAccess:
 
     @property
     def cookie(self) -> str:
-        """The session cookie's name. It depends on the token, because browsers share a host's cookies across ports."""
+        """The name of the session cookie.
+
+        Browsers send a host's cookies to all of its ports. The name is derived from the token so that two consoles on
+        one host do not overwrite each other's cookie.
+        """
         return f"{COOKIE}-{self._mac('')[:8]}"
 
     def is_token(self, presented: str) -> bool:

@@ -28,7 +28,10 @@ DIFF_CONTEXT_CHARS = 100
 """Characters of context shown on each side of a difference."""
 PER_CENT = 100
 OMITTED_STATUS_KEYS = ("operators", "answers", "ticks")
-"""Status keys left out of the view, because they can hold thousands of responses and are shown in other forms."""
+"""Keys of the status API data that the view omits.
+
+Their values can hold thousands of responses, which the page shows in summarized form instead.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,7 +56,7 @@ class PhaseSection:
     start_failure: Reason | None = None
     """The reason why the phase could not start, if it failed to."""
     notes: tuple[str, ...] = ()
-    """Sentences that extensions add."""
+    """Additional sentences about the phase, supplied by the aggregator's extensions."""
     approvals: tuple[str, ...] = ()
     """Sentences that list who has and has not approved, while the phase waits for approvals."""
 
@@ -168,7 +168,7 @@ def phase_states(
 
 
 def _with_progress(state: DisplayState, known: Snapshot | None) -> DisplayState:
-    """Return the on-chain state, or a more advanced one if this aggregator has progress that is not mined yet."""
+    """Return the phase's display state, including progress that this aggregator has made but that is not mined yet."""
     progress_text = (
         describe_progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
     )

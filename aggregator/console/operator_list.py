@@ -59,10 +59,10 @@ class OperatorSummary:
 def summarize_operators(
     closed: Sequence[MonitoredAttempt], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
 ) -> Iterator[list[OperatorSummary]]:
-    """Summarize operators over the closed phases that had at least one signature.
+    """Summarize each operator's participation in the closed phases that had at least one signature.
 
-    The last list yielded is the result. An empty list is yielded after each phase, so that the caller can return
-    control to the event loop.
+    This is a generator so that the caller can let other tasks run. It yields an empty list after each phase, and
+    finally the list of summaries.
     """
     accused = Counter(equivocation["operator"] for equivocation in evidence)
     rows: dict[Address, OperatorSummary] = {}

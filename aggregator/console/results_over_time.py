@@ -15,7 +15,7 @@ from hourglass.workflow.execution import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 MAX_EXECUTIONS = 200
-"""Number of recent executions shown. It is limited because each must be unpacked for the page."""
+"""Number of recent executions shown. Executions are stored in packed form, and unpacking each one takes time."""
 MAX_TABLE_ROWS = 20
 PHASE_END_EVENTS = PhaseCompleted | PhaseTimedOut | PhaseFailed
 MISSED = frozenset({PhaseStatus.TIMED_OUT, PhaseStatus.FAILED})

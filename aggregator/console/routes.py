@@ -34,7 +34,7 @@ REDIRECT_PATTERN = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
 """The paths to which the login form may redirect."""
 CACHE_IMMUTABLE = "public, max-age=31536000, immutable"
 MAX_STREAMS = 256
-"""Maximum number of live-updating pages. Each is rendered again on every change."""
+"""Maximum number of open pages that receive live updates. The node renders each such page again on every change."""
 MIN_EVENT_INTERVAL_S = 0.5
 """Minimum interval between two change events."""
 KEEPALIVE_INTERVAL_S = 15.0
@@ -109,7 +109,7 @@ class Console:
         self._pages.data.changes.close()
 
     def guarded_data(self, handler: RequestHandler) -> RequestHandler:
-        """Wrap a status API handler with the console's access control, and serialize its requests."""
+        """Wrap a status API handler so that it requires the console's authentication and handles one request at a time."""
         return self.guarded(self._serialized(handler))
 
     def guarded(self, handler: RequestHandler) -> RequestHandler:
@@ -125,7 +125,7 @@ class Console:
         return answer
 
     def _serialized(self, handler: RequestHandler) -> RequestHandler:
-        """Serialize requests to a handler, so that the node can do its own work between them."""
+        """Wrap a handler so that it handles one request at a time, which lets the node do its own work in between."""
 
         async def answer(request: web.Request) -> web.StreamResponse:
             async with self._request_lock:

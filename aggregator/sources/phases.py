@@ -130,7 +130,10 @@ class PhaseSource:
         return execution is not None and execution.phase(slot.phase_index).status is PhaseStatus.PENDING
 
     def can_defer_to_leader(self, work: OpenWork) -> bool:
-        """Return True if a backup may delay this attempt: its workflow is cached and the phase has no ticks."""
+        """Return True if a backup aggregator may wait for the leader before it opens this attempt.
+
+        This requires that the workflow's definition is cached and that the phase has no ticks.
+        """
         execution = self.history.executions.get(work.started.execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
         if workflow is None:
@@ -188,10 +191,10 @@ class PhaseSource:
     def _cached_start(
         self, started: PhaseStarted, phase: PhaseDefinition, workflow: RegisteredWorkflow
     ) -> AttemptStart | None:
-        """Return what `_read_start` would read, if events and cached data suffice, otherwise None.
+        """Return the attempt's start time and aggregator allowlist from cached data, or None if a chain read is needed.
 
-        Phases with proposals always need a fresh read, because agents check the proposer against the latest allowlist.
-        For submission alone, a stale rotation order is harmless.
+        A phase with proposals always needs a read, because agents check the proposer against the latest allowlist.
+        Other phases use the allowlist only to decide which aggregator submits first, so a stale copy is harmless.
         """
         plan = PLANS[phase.phase_type]
         if (

@@ -33,7 +33,10 @@ class WorkSource(Protocol):
         ...
 
     async def begin(self, first: BlockNumber) -> None:
-        """Discard all events before a replay from block `first`. Keep the work that the contract confirms as open."""
+        """Discard all events before the history is read again from block `first`.
+
+        Work that is still open according to the contract is kept.
+        """
         ...
 
     def add(self, logged: Any) -> None:
@@ -57,7 +60,10 @@ class WorkSource(Protocol):
         ...
 
     def can_defer_to_leader(self, work: OpenWork) -> bool:
-        """Return True if a backup may leave this work to the leader. With ticks it may not: each has its own leader."""
+        """Return True if a backup aggregator may wait for the leader before it opens this work.
+
+        A phase with ticks cannot wait, because each tick has its own leader.
+        """
         ...
 
     async def read_context(self, work: OpenWork) -> AttemptContext:

@@ -142,7 +142,10 @@ class TaskResultSender:
         return await self.send_call(replace(call, certificate=certificate.without_proofs_of(absent)))
 
     async def _stored(self, call: SubmitTaskResult, certificate: Certificate) -> frozenset[int]:
-        """Return the non-signers that are already stored. On failure return none, which only costs extra gas."""
+        """Return the non-signers that the verifier has already cached.
+
+        If the read fails, the result is empty. The certificate then includes all proofs, which only costs extra gas.
+        """
         try:
             return await self.mailbox.cached_non_signers(call.task_hash, certificate)
         except ChainError:

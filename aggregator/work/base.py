@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import BlockNumber
 MIN_WAIT_S, MAX_WAIT_S = 0.001, 60.0
 RESTART_DELAY_S = 5.0
 DEFAULT_RETRY_S = 1.0
-"""Default retry delay for an item that is still pending after it ran and did not set its own retry time."""
+"""Default retry delay for a work item that is still pending after it was processed."""
 
 log = structlog.get_logger(__name__)
 
@@ -106,7 +106,7 @@ class Work(ABC, Generic[D]):
     # ── Chain event hooks ─────────────────────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
-        """Reset all state derived from events. See `EventSubscriber` for this method and the next four."""
+        """Reset all state that was derived from chain events. See `EventSubscriber.begin`."""
 
     def add(self, logged: Any) -> None:
         """Apply one chain event."""

@@ -38,7 +38,10 @@ MAX_CLOSED_SESSIONS = 256
 CLOSED_SESSION_TTL_S = 7 * 86_400
 """Maximum age of a closed session. An operator with no requests for a week drops out of the statistics."""
 MISSING_EVENT_TIMEOUT_S = 60.0
-"""Time after the contract reports an attempt as closed until the corresponding event is presumed lost."""
+"""Seconds to wait for an attempt's end event after the contract has reported the attempt as closed.
+
+After that time, the node assumes that the RPC endpoint omitted the event.
+"""
 RESYNC_BACKOFF_S = 600.0
 """Base delay before the history is reread again for the same attempt. It doubles each time."""
 MAX_STEP_BACK_S = 60
@@ -66,13 +69,14 @@ class OpenAttempt:
     needs_restart: bool = False
     """True if the session must be restarted because the state that it started from is obsolete."""
     is_discarded: bool = False
-    """True for a speculative phase that depends on a failed forecast."""
+    """True if this attempt is speculative and was discarded because a forecast that it depends on was wrong."""
 
     def matches(self, work: OpenWork | None) -> bool:
-        """Return True if `work`, as open on-chain, is the same attempt as this one.
+        """Return True if the on-chain attempt `work` is the attempt that this object represents.
 
-        A speculative attempt has only a forecast deadline, so the deadline is ignored. It matches only while its
-        certificate is being submitted; otherwise the phase restarts under the normal leader rotation.
+        A speculative attempt matches only while its certificate is being submitted. Otherwise the phase is opened again
+        under the normal leader rotation. The deadline of a speculative attempt is only a forecast, so it is not
+        compared.
         """
         if work is None or self.terms is None:
             return work is not None and work.started == self.work.started
@@ -130,10 +134,10 @@ class PhaseWork(Work[OpenAttempt]):
             self._reconcile(self.chain_time)
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """Undo reorged events, and restart the sessions whose start event was removed.
+        """Undo the events that a reorg removed, and restart the sessions whose start event was among them.
 
-        The attempt may start again at another time. If its deadline is the execution's deadline, the two starts look
-        identical, so reconciliation alone would miss the change.
+        Regular reconciliation can miss such a change. On the new fork the attempt may start at a different time but
+        with the same deadline, and the two start events then look identical.
         """
         self.source.rewind(first_removed)
         if self.chain_time is not None:
@@ -320,7 +324,10 @@ class PhaseWork(Work[OpenAttempt]):
                 attempt.needs_restart, attempt.progress.next_try = False, self.now
 
     def _on_speculation_failed(self, attempt: OpenAttempt, terms: AttemptContext) -> None:
-        """Leave an uncertified phase to the next speculative round, or to its start on the chain."""
+        """Handle a speculative attempt that ended without a certificate.
+
+        The phase is retried in the next speculative round if possible. Otherwise it waits until it starts on-chain.
+        """
         if self.attempts.get(terms.slot) is attempt:
             del self.attempts[terms.slot]
             following = None if attempt.driver is None else attempt.driver.session.next_speculative_round
@@ -345,9 +352,10 @@ class PhaseWork(Work[OpenAttempt]):
                 self._remember(slot, driver)
 
     def _remember(self, slot: ObservationSlot, driver: SessionDriver) -> None:
-        """Keep a closed session, evicting expired ones and, when full, the oldest of the busiest operator set.
+        """Add a closed session to the history, and evict expired sessions.
 
-        Rarely used sets therefore stay visible in the statistics, and unused ones eventually disappear.
+        If the history is full, the oldest session of the operator set with the most sessions is evicted too. This keeps
+        rarely used operator sets in the statistics.
         """
         self._forget(slot)
         self.closed_sessions[slot] = driver
@@ -409,7 +417,7 @@ class PhaseWork(Work[OpenAttempt]):
         return None
 
     def show_conflict(self, evidence: Equivocation) -> None:
-        """Add evidence across rounds to the status of its attempt, if that is still known."""
+        """Show evidence of equivocation across rounds in the attempt's status, if the attempt is still in memory."""
         slot = evidence.slot.observation_slot.at_tick(Tick(0))
         driver = self.drivers.get(slot) or self.closed_sessions.get(slot)
         if driver is None:

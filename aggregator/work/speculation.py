@@ -39,12 +39,17 @@ from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 MIN_BLOCK_TIME_S = 2.0
 """Minimum block time for speculation. With faster blocks it saves no time."""
 BATCH_WINDOW_FRACTION = 0.5
-"""The fraction of the block time during which certificates are held for batching. Later ones are sent immediately."""
+"""The fraction of the block time during which certificates are held back to be submitted together.
+
+A certificate that is ready after this window is sent immediately.
+"""
 MAX_CERTIFICATE_BYTES = 262_144
 """Maximum total size of the certificates attached to a speculative request."""
 FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
-"""Speculation pauses after the endpoint or a phase's operators have rejected it. A rejection may be transient, so the
-pause starts short and doubles."""
+"""Initial and maximum pause in speculative execution after the RPC endpoint or the operators have rejected it.
+
+The pause doubles with each consecutive rejection.
+"""
 CANNOT_SIMULATE = "The endpoint rejects eth_simulateV1, or the state machine's version is below 0.5.0."
 
 Companion = Callable[[SubmitPhaseResult], Coroutine[Any, Any, None]]
@@ -61,7 +66,10 @@ class Backoff:
     retry_at: float = 0.0
 
     def extend(self, now: float) -> float:
-        """Count a rejection, unless it falls into the current pause. Return the seconds until the retry."""
+        """Record a rejection and return the seconds until speculation is retried.
+
+        A rejection during the current pause does not lengthen the pause.
+        """
         if now >= self.retry_at:
             self.failures += 1
             self.retry_at = now + backoff_s(self.failures, FIRST_BACKOFF_S, LONGEST_BACKOFF_S)

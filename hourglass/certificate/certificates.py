@@ -193,7 +193,7 @@ def _check_witnesses(certificate: Certificate, table: OperatorTable, stored: Con
 
 
 def _check_points(certificate: Certificate, backend: Backend) -> None:
-    """Validate the signature and aggregate key. The identity is allowed here and left to the pairing check."""
+    """Validate the curve points of the signature and the aggregate key. The point at infinity is accepted here."""
     if not certificate.signature.is_identity:
         try:
             certificate.signature.check()
@@ -207,7 +207,10 @@ def _check_points(certificate: Certificate, backend: Backend) -> None:
 
 
 def is_same_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
-    """Return True if both points belong to the same secret key. The contract folds this into its gamma check."""
+    """Return True if the G1 and G2 public keys belong to the same secret key.
+
+    The on-chain verifier makes this check as part of the pairing that verifies the signature.
+    """
     return backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
 
 

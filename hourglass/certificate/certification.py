@@ -39,7 +39,10 @@ Entropy = Callable[[int], bytes]
 
 @dataclass(frozen=True, slots=True)
 class BadSignatures:
-    """The operators whose invalid signatures prevent a certificate. Empty if the signers' keys cancel out."""
+    """The operators whose invalid signatures prevent a certificate.
+
+    No operator is listed if certification failed because the signers' public keys sum to zero.
+    """
 
     operators: tuple[Address, ...]
 

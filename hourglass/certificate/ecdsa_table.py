@@ -34,7 +34,7 @@ class EcdsaOperator:
     address: Address
     """The operator's address."""
     key: Address
-    """The address of the key that it registered for this set; often not the operator's own address."""
+    """The address of the signing key that the operator registered for this set. It can differ from `address`."""
     weights: tuple[StakeWeight, ...]
 
 
@@ -57,7 +57,7 @@ class EcdsaOperatorTable(Membership[EcdsaOperator]):
     def __post_init__(self) -> None:
         self.check_members()
         if len(self._by_key) != len(self.operators):
-            raise ValueError("a key is in the table twice")
+            raise ValueError("two operators in the operator table have the same key")
 
     @property
     def curve(self) -> CurveType:

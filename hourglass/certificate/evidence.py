@@ -104,7 +104,7 @@ class Equivocation:
 
     @property
     def offence(self) -> Slot:
-        """The slot that identifies the offence. Round 0 represents all rounds that share one result."""
+        """The slot that identifies the offence. For evidence across rounds, the slot's round is always 0."""
         return self.slot._replace(round=Round(0)) if shares_result(self.slot) else self.slot
 
     @property
@@ -131,12 +131,15 @@ class Equivocation:
     def _check_rounds_conflict(self) -> None:
         slot, other, first, second = self.slot, self.second_slot, self.first, self.second
         if slot.kind is not ContractKind.PHASE:
-            raise _invalid_evidence(f"A {slot.kind.value} has only one round.")
+            raise _invalid_evidence(
+                f"Evidence across rounds is not possible for a {slot.kind.value}, which has only one round."
+            )
         if slot == other:
             raise _invalid_evidence(f"Evidence across rounds needs two rounds, but both are {slot.round}.")
         if not (shares_result(slot) and shares_result(other)):
             raise _invalid_evidence(
-                f"An operator may sign different results in rounds {slot.round} and {other.round}."
+                "The evidence proves no misbehaviour: an operator may sign different results in rounds "
+                f"{slot.round} and {other.round}."
             )
         if (first.inputs_hash, first.reference_timestamp) != (second.inputs_hash, second.reference_timestamp):
             raise _invalid_evidence(

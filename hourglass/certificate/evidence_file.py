@@ -40,7 +40,7 @@ UINT32 = Field(ge=0, lt=2**32)
 
 def _from_hex(value: object) -> object:
     if not isinstance(value, str) or not value.startswith("0x"):
-        raise ValueError("expected hexadecimal with 0x")
+        raise ValueError("expected a hexadecimal string that starts with 0x")
     return bytes.fromhex(value[2:])
 
 
@@ -222,10 +222,12 @@ def _evidence(document: EvidenceFile) -> Equivocation:
 def _key(part: KeyPart) -> Key:
     if part.curve == "ECDSA":
         if part.address is None or part.domain_separator is None:
-            raise ValueError("an ECDSA key needs an address and a domain_separator")
+            raise ValueError("an ECDSA key must have both the `address` and the `domain_separator` field")
         return EcdsaKey(Address(part.address), part.domain_separator)
     if part.g1 is None or part.g2 is None or len(part.g1) != G1_BYTES or len(part.g2) != G2_BYTES:
-        raise ValueError(f"a BN254 key needs g1 of {G1_BYTES} bytes and g2 of {G2_BYTES}")
+        raise ValueError(
+            f"a BN254 key must have a `g1` field of {G1_BYTES} bytes and a `g2` field of {G2_BYTES} bytes"
+        )
     g1 = [
         int.from_bytes(part.g1[offset : offset + WORD_BYTES], "big")
         for offset in range(0, G1_BYTES, WORD_BYTES)

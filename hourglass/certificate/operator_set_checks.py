@@ -27,9 +27,15 @@ from hourglass.workflow.trigger_conditions import TimeThreshold
 from hourglass.workflow.trigger_encoding import decode
 
 MAX_SERIES_SIGNATURES = 13_000
-"""The maximum number of ECDSA signatures in a series. They cannot be aggregated and must fit in one 1 MB message."""
+"""The maximum number of ECDSA signatures in a tick series.
+
+ECDSA signatures cannot be aggregated, and all of a series' signatures must fit in one 1 MB message.
+"""
 MAX_NON_SIGNERS = 150
-"""The maximum number of non-signers in a BLS certificate. Each costs about 105,000 of a transaction's 2²⁴ gas."""
+"""The maximum number of non-signers in a BLS certificate.
+
+Each non-signer costs about 105,000 gas, and a transaction can use at most 2²⁴ gas.
+"""
 MAX_ECDSA_SIGNERS = 130
 """The maximum size of an ECDSA set. The verifier scans all members per signer, so larger sets exceed the gas limit."""
 MAX_TIMESTAMP = 2**32 - 1
@@ -213,7 +219,7 @@ def _check_freshness(
 
 
 def _check_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
-    """Report periods before each table update in which the current table would expire before the phase's deadline."""
+    """Warn if the operator table expires too soon for a phase that starts shortly before the next table is published."""
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:

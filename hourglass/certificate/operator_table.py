@@ -65,9 +65,9 @@ class Membership(Generic[Row]):
         if not self.operators:
             raise ValueError("an operator table needs at least one operator")
         if len({len(operator.weights) for operator in self.operators}) != 1:
-            raise ValueError("all operators of a table need the same number of weights")
+            raise ValueError("all operators in an operator table must have the same number of weights")
         if len(self._index) != len(self.operators):
-            raise ValueError("an operator is in the table twice")
+            raise ValueError("the operator table lists the same operator twice")
 
     @cached_property
     def _index(self) -> dict[Address, int]:
@@ -153,7 +153,7 @@ class OperatorTable(Membership[Operator]):
     def __post_init__(self) -> None:
         self.check_members()
         if len({operator.pubkey_g1 for operator in self.operators}) != len(self.operators):
-            raise ValueError("a key is in the table twice")
+            raise ValueError("two operators in the operator table have the same key")
 
     @property
     def curve(self) -> CurveType:

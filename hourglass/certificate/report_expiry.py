@@ -17,9 +17,12 @@ PERIOD_S = 1_800
 MAX_LIFETIME_S = 3_600
 """The longest validity that an operator signs, counted from the block at which it read the report."""
 MIN_LIFETIME_S = 900
-"""The shortest validity that an aggregator requests. With `PERIOD_S`, it lets an operator lag by 15 minutes."""
+"""The shortest validity that an aggregator requests for a report, in seconds.
+
+Operators accept the requested expiry even if their view of the chain is up to 15 minutes behind the aggregator's.
+"""
 MAX_RESULT_AGE_S = 30 * 86_400
-"""The time after a phase's start at which its last report expires."""
+"""Seconds after a phase's start beyond which no report of the phase's result is valid."""
 CERTIFIED, PHASE_STARTED_AT = 3, 9
 """Field indices in the contract's `Report` and `CertifiedResult` structs."""
 

@@ -28,12 +28,17 @@ from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 MAX_TASK_BYTES = 131_072
 """Size limit of a task's payload and result. Each is sent in one transaction, and mempools relay at most 128 KiB."""
 MAX_ATTEMPT_NUMBER = 255
-"""The largest attempt number (a uint8 on-chain). Reference timestamps, which report slots use, are always larger."""
+"""The largest attempt number, which is a uint8 on-chain.
+
+A report's slot stores a timestamp in its attempt field, so a larger value identifies a report.
+"""
 
 
 SPECULATIVE_OBSERVATION_TICK = Tick(2**32 - 1)
-"""The tick value for speculative observations of a whole phase. Using a separate slot keeps the phase's regular slot
-free if the speculation is discarded.
+"""The special tick number under which operators observe a whole phase speculatively.
+
+An operator observes only once per slot. A separate slot lets the operator observe again if the speculation is
+discarded.
 """
 
 
@@ -100,7 +105,10 @@ class ObservationSlot(NamedTuple):
 
 
 class Slot(NamedTuple):
-    """A signing position, in which an operator signs at most one digest. A phase's digest binds all fields."""
+    """The context of one signature: a round of a phase attempt or tick. An operator signs at most one digest per slot.
+
+    The digest of a phase's result commits to all fields of the slot.
+    """
 
     chain_id: ChainId
     state_machine: Address
@@ -126,12 +134,14 @@ class Slot(NamedTuple):
 
 
 def shares_result(slot: Slot) -> bool:
-    """Return True for rounds across which an operator signs only one result, given the same inputs and table.
+    """Return True if the slot's round is one of the rounds in which an operator must sign the same result.
 
-    These are all rounds of a tick, and round 0 and the speculative rounds of a whole phase: every round in which a
-    phase without proposals can complete. The other rounds stay independent, so that a failed proposal cannot block a
-    phase. The rule ignores the phase's type, which is not signed and which a signer cannot verify. `EquivocationJudge`
-    has the same rule.
+    The rule applies to signatures with the same inputs and operator table. It covers all rounds of a tick. For a whole
+    phase it covers round 0 and the speculative rounds, which are the only rounds that a phase without proposals uses.
+    In other rounds an operator may sign a different result, so that one failed proposal cannot block a phase.
+
+    The rule does not depend on the phase's type, because the type is not signed and a signer cannot verify it.
+    `EquivocationJudge` applies the same rule.
     """
     return slot.tick != 0 or slot.round == 0 or slot.round >= FIRST_SPECULATIVE_ROUND
 

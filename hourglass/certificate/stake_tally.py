@@ -14,9 +14,12 @@ from hourglass.workflow.identifiers import Address, BasisPoints, Digest, StakeWe
 FULL_BASIS_POINTS = 10_000
 """100 % in basis points."""
 MAX_ROUNDS_PER_OPERATOR = 4
-"""The number of an operator's latest rounds that are kept: an older round without a quorum will not reach one."""
+"""The number of rounds for which an operator's signatures are kept. Older rounds are unlikely to reach quorum."""
 MAX_DIGESTS_PER_ROUND = 2
-"""One digest per round is honest, and a second is kept as equivocation evidence. Further digests are dropped."""
+"""Maximum number of digests kept per operator and round.
+
+An honest operator signs one digest. A second digest is kept as evidence of equivocation, and further ones are dropped.
+"""
 
 
 def quorum_reached(
@@ -41,9 +44,10 @@ def exclude_faulty_signers(
     table: AnyTable,
     threshold: BasisPoints,
 ) -> dict[Address, Signature]:
-    """Exclude `spoilers` (operators that sent invalid signatures before) if the rest still form a quorum.
+    """Return the signatures without those of `spoilers`, provided that the remaining signers still form a quorum.
 
-    Otherwise two Byzantine operators could take turns invalidating every aggregate signature.
+    `spoilers` are operators that have sent an invalid signature before. Excluding them prevents Byzantine operators
+    from making one aggregate signature after another fail.
     """
     others = {operator: signature for operator, signature in signatures.items() if operator not in spoilers}
     has_quorum = quorum_reached(table.weight_of(others), table.total_weights, threshold)
@@ -70,7 +74,8 @@ class Tally:
     threshold: BasisPoints
     frozen: Digest | None = None
     late: dict[Address, Signature] = field(default_factory=dict)
-    """Late signatures of the frozen digest: they add no stake but can shrink the certificate."""
+    """Signatures of the decided digest that arrived after the decision. Including them makes the certificate smaller.
+    """
     _signatures: dict[Digest, dict[Address, Signature]] = field(default_factory=dict)
     _rounds_by_operator: dict[Address, dict[Digest, int]] = field(default_factory=dict)
     """The digests that each operator signed, and the round of each."""

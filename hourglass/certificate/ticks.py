@@ -65,7 +65,7 @@ ScopedTick = tuple[CertifiedTick, TickScope]
 
 
 def bitmap(indices: Sequence[int], size: int) -> bytes:
-    """The bitmap of these indices for a table of this size."""
+    """Encode operator indices as a bitmap for an operator table of the given size."""
     bits = bytearray((size + 7) // 8)
     for index in indices:
         bits[index // 8] |= 1 << index % 8
