@@ -22,8 +22,10 @@ from hourglass.workflow.starting_event import (
 )
 
 MAX_UPSTREAM_DEPTH = 8
-"""Maximum number of upstream executions to trace. Workflows can start each other in a cycle, so the trace needs a
-limit. Operators applied the same check before they certified each older execution.
+"""Maximum number of upstream executions that an authorization check traces.
+
+Workflows can start each other in a cycle, so the trace needs a limit. Executions beyond the limit are assumed to be
+authorized, because operators checked each of them before they signed its result.
 """
 
 
@@ -59,17 +61,21 @@ class Authorization:
         return False
 
     async def acts_for(self, creator: Address, account: Address) -> bool:
-        """Return True if the account is the creator, a starter whom the creator trusts, or a schedule of either."""
+        """Return True if the account may start executions on the creator's behalf.
+
+        Such an account is the creator, an account that the creator trusts, or a schedule owned by one of them.
+        """
         if account == creator or self.accounts is None:
             return account == creator
         owner = await self.accounts.owner_of(account)
         return owner == creator or await self.trusts(creator, account, owner)
 
     async def sponsors(self, creator: Address, execution: ExecutionView) -> bool:
-        """Return True if the execution was started for the creator, within the limits that the creator has set.
+        """Return True if the creator sponsors the execution.
 
-        This is stricter than `acts_for`: a third party can make the creator's schedule start an execution for an
-        event, and the schedule's daily limit does not apply to such starts.
+        The execution's initiator must pass `acts_for`. If the initiator is an event schedule, the account that called
+        the schedule is checked too. A third party can make that call, and the schedule's daily limit does not apply to
+        the executions that a third party starts.
         """
         initiator, event = execution.initiator, decode_event_payload(execution.payload)
         if not await self.acts_for(creator, initiator):
@@ -99,7 +105,10 @@ class Authorization:
                 return None
             upstream = await self.chain.beside(event.emitter).execution(ExecutionId(event.topics[1]))
             if upstream is None:
-                raise ChainError(Reason.ENDPOINT_LAGS, f"It lacks execution 0x{event.topics[1].hex()}.")
+                raise ChainError(
+                    Reason.ENDPOINT_LAGS,
+                    f"The RPC endpoint does not have execution 0x{event.topics[1].hex()}.",
+                )
             creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
             if upstream.initiator in creators:
                 return None

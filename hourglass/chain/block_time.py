@@ -24,7 +24,10 @@ SAMPLE_BLOCKS = 1_000
 """Number of blocks between the two headers that `measure_block_s` compares."""
 MEDIAN_BLOCKS = 6
 MEAN_WINDOW_S, MIN_MEAN_WINDOW_S = 30, 4
-"""Timestamps are whole seconds, so a block time below a second shows only as a mean over several seconds."""
+"""The preferred and minimum time spans over which the block time is averaged.
+
+Block timestamps are whole seconds, so measuring a block time below one second takes several seconds of blocks.
+"""
 INTERPOLATIONS = 8
 """Number of interpolation steps in a block search before the search falls back to bisection."""
 
@@ -55,7 +58,10 @@ class Span:
 
 
 SETTLED_SPAN = Span(128, SETTLED_DEPTH)
-"""The deepest tolerated reorg: two Ethereum epochs, or the two minutes that Base takes to post a block to Ethereum."""
+"""The age after which a block is assumed to be safe from reorgs.
+
+The span covers two Ethereum epochs, and also the two minutes that Base takes to post a block to Ethereum.
+"""
 MAX_REWIND_SPAN = Span(512, MAX_REWIND_BLOCKS)
 """The deepest reorg for which a watcher can undo events. After a deeper reorg it resynchronizes from the chain."""
 

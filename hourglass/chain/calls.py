@@ -38,8 +38,10 @@ class BaseCall:
     is_single_use: ClassVar[bool] = False
     """True if the contract rejects a second identical call. Concurrent senders of such a call share one nonce."""
     is_reimbursable: ClassVar[bool] = False
-    """True if a contract may reimburse the gas. Such a call is priced to match the reimbursement, and may use only part
-    of the daily budget.
+    """True if a contract may reimburse the call's gas.
+
+    The sender keeps the fees of such a call within the reimbursed amount, and lets the call use only part of the daily
+    budget.
     """
 
     @property
@@ -107,7 +109,7 @@ class SubmitPhaseResult(BaseCall):
     block, which is more expensive because the endpoint re-executes the pending transactions.
     """
     place: int = field(default=0, compare=False, repr=False)
-    """Sort key within a batch, so that a result comes after the results that start its phase."""
+    """The call's sort key within a batch. A phase's result must follow the results of the phases that it depends on."""
     gas_profile_key: Hashable = field(default=None, compare=False, repr=False)
     """Key for reusing gas estimates: results with the same key and length use the same gas. None disables reuse."""
 

@@ -172,8 +172,8 @@ class EvmChain:
 async def _check_state_machine(calls: ContractCalls) -> None:
     """Raise ChainError(CONTRACT_MISSING) unless the configured address is an initialized state machine.
 
-    With the address of another contract, or of the implementation behind the proxy, a node would run but never receive
-    a phase event.
+    This detects two configuration mistakes: the address of another contract, and the address of the implementation
+    instead of its proxy. With either mistake, a node would start but never receive a phase event.
     """
     if not await calls.has_code(calls.state_machine):
         detail = f"No contract is deployed at {calls.state_machine} on chain {calls.chain_id}."

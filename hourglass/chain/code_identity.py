@@ -29,7 +29,10 @@ def fingerprint(runtime_code: bytes) -> str:
 
 
 def bundled_name(runtime_code: bytes, names: Iterable[str]) -> str | None:
-    """Return the first bundled contract in `names` that has this runtime code or deploys it, or None if none does."""
+    """Return the name of the first bundled contract whose creation code contains this runtime code, or None.
+
+    Only the contracts in `names` are searched, and the values of immutables are ignored.
+    """
     if len(runtime_code) < PREFIX_BYTES:
         return None
     # Runtime code follows its constructor's code, which ends with INVALID.

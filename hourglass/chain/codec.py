@@ -84,7 +84,7 @@ class Contract:
         """Decode the arguments from calldata. Raises ValueError if `data` is not a valid call to `function`."""
         function_abi = self._functions[function]
         if data[:SELECTOR_BYTES] != function_abi.selector:
-            raise ValueError(f"expected a call of {function}")
+            raise ValueError(f"the calldata does not start with the selector of {function}")
         try:
             return decode_loosely(function_abi.inputs, data[SELECTOR_BYTES:])
         except ValueError as error:

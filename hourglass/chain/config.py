@@ -25,7 +25,7 @@ class HeadersConfig(StrictModel):
     @model_validator(mode="after")
     def _has_exactly_one_source(self) -> "HeadersConfig":
         if (self.file is None) == (self.env is None):
-            raise ValueError("set exactly one of file and env")
+            raise ValueError("set exactly one of `file` and `env`")
         return self
 
 
@@ -160,7 +160,9 @@ class ConnectionConfig(StrictModel):
     @model_validator(mode="after")
     def _has_one_lag_limit(self) -> Self:
         if self.max_lag_s is not None and self.max_lag_blocks is not None:
-            raise ValueError("use either max_lag_s or max_lag_blocks")
+            raise ValueError(
+                "max_lag_s and max_lag_blocks are both set; use either max_lag_s or max_lag_blocks"
+            )
         return self
 
     @property
@@ -244,4 +246,7 @@ def _validate_url(url: str) -> str:
 
 def _check_headers(url: str | None, headers: HeadersConfig | None) -> None:
     if headers is not None and (url is None or socket_path(url) is not None):
-        raise ValueError("use headers only with an http, https, ws or wss URL")
+        raise ValueError(
+            "HTTP headers are set for an endpoint that cannot use them; use headers only with an http, https, "
+            "ws or wss URL"
+        )

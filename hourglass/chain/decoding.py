@@ -111,9 +111,9 @@ EVENTS: dict[str, tuple[type[WorkflowEvent], list[str]]] = {
 
 
 def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent | None:
-    """Build the dataclass for a decoded event, or return None if the event is unused.
+    """Build the dataclass for a decoded contract event, or return None if nodes do not use the event.
 
-    Names match the contract's, except for the events and fields that are derived here.
+    Most dataclasses and fields have the same names as in the contract. This function handles the exceptions.
     """
     if name in ("PhaseStarted", "ConditionalTriggerSet"):
         values["operatorSet"] = OperatorSetId(values["avs"], values["operatorSetId"])

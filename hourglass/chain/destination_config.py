@@ -15,7 +15,10 @@ DESTINATION_ADVICE = {
     Reason.WRONG_CHAIN: "Correct `chain_id` or `rpc_url` {entry}.",
     Reason.CONTRACT_MISSING: "Check the address. For `RemoteDeliveries` it is `deliveries` {entry}.",
 }
-"""Remedies for destination chain errors that cannot be derived from the default remedy by renaming a setting."""
+"""Advice for errors on a destination chain, by reason code.
+
+Other reason codes use the source chain's advice with the setting names replaced.
+"""
 
 
 def destination_advice(chain_id: int, reason: Reason) -> str:
@@ -65,14 +68,16 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
 def check_chains(source: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
     """Raise ValueError if the settings do not allow results to be delivered to the destination chains."""
     if chains and source.reports is None:
-        raise ValueError("`chains` needs `chain.reports`")
+        raise ValueError("`chains` needs `chain.reports`: set it to the address of the Reports contract")
     check_watched(source, chains)
 
 
 def check_watched(source: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
     """Raise ValueError if destination chains are set without `chain.deliveries`, or if a chain ID is repeated."""
     if chains and source.deliveries is None:
-        raise ValueError("`chains` needs `chain.deliveries`")
+        raise ValueError(
+            "`chains` needs `chain.deliveries`: set it to the address of the Deliveries contract"
+        )
     ids = [source.chain_id, *(chain.chain_id for chain in chains)]
     for chain_id in ids:
         if ids.count(chain_id) > 1:

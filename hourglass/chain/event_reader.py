@@ -189,7 +189,10 @@ class EventReader:
         )
 
     def _check_blooms_and_decode(self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
-        """Decode logs, and stop trusting Bloom filters if any log is in a block that a filter had ruled out."""
+        """Decode logs, and use them to check the chain's Bloom filters.
+
+        If a log comes from a block whose Bloom filter showed no events, the reader stops using Bloom filters.
+        """
         if self._ruled_out and any(log["blockNumber"] in self._ruled_out for log in logs):
             self._blooms_are_reliable = False
         return convert(logs)

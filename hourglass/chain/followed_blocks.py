@@ -68,8 +68,9 @@ class FollowedBlocks:
     range_size: RangeSize = field(default_factory=RangeSize)
     poll_interval_s: float = 1.0
     unchecked: Block | None = None
-    """The last block of a range after `tip` that had no events and whose hashes were not checked. The next range
-    includes these blocks again.
+    """The last block of a range after `tip` that was read without checking block hashes, because it had no events.
+
+    The next range includes those blocks again.
     """
     block_s: float = 0.0
     """The block time in seconds, measured on the processed blocks, or 0 if unknown."""
@@ -107,9 +108,10 @@ class FollowedBlocks:
         return ReadEachBlock(after, BlockNumber(min(target, after + MAX_CONCURRENT_BLOCKS - 1)))
 
     def _contradicts(self, head: Block) -> bool:
-        """Return True if the head shows that a processed block was replaced.
+        """Return True if the head block shows that a reorg has replaced a processed block.
 
-        A lower head alone is not proof, because the endpoint may lag. If the chain did shrink, its next block shows it.
+        A head block with a lower number does not prove a reorg, because the endpoint may only be lagging. If the chain
+        really became shorter, the reorg is detected at the next block.
         """
         if self.tip is None or head.number > self.tip.number:
             return False

@@ -1,8 +1,9 @@
 """Gas limits for transactions and simulations."""
 
 GAS_MARGIN_PERCENT = 25
-"""Margin added to a gas estimate. Before the transaction is mined, state may grow or a non-signer may need a first
-proof.
+"""Safety margin added to a gas estimate, in percent.
+
+The gas can rise before the transaction is mined, for example if the verifier must cache another non-signer.
 """
 GAS_CAP = 2**24
 """The per-transaction gas cap (EIP-7825), also the initial limit for simulations. A limit is needed because a
@@ -19,8 +20,9 @@ calling frame retains 1/64 of its gas (EIP-150).
 
 
 def ran_out_of_gas(gas_used: int) -> bool:
-    """Return True if a failed call with a limit of at least GAS_CAP ran out of gas.
+    """Return True if a failed call ran out of gas. The call's gas limit must have been at least GAS_CAP.
 
-    The comparison uses GAS_CAP and not the limit, because separately metered storage gas is refunded on failure.
+    The gas used is compared with GAS_CAP instead of the call's own limit. On chains that meter storage separately, a
+    failed call gets its storage gas back, and so appears to use less than its limit.
     """
     return gas_used > OUT_OF_GAS_FRACTION * GAS_CAP

@@ -85,7 +85,9 @@ class OperatorKeys:
         """Return the operator's current key and membership. Raises ConfigError if the set does not use BN254 keys."""
         operator_and_set = self.operator, self.operator_set
         if await self._read_one(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
-            raise ConfigError(Reason.INVALID_CONFIG, f"{self.operator_set} has no keys on BN254.")
+            raise ConfigError(
+                Reason.INVALID_CONFIG, f"Operator set {self.operator_set} does not use BN254 keys."
+            )
         x, y = await self._read_one(self.registrar, "getBN254Key", self.operator_set, self.operator)
         return OperatorKeyState(
             G1Point(x, y) if (x, y) != (0, 0) else None,

@@ -81,7 +81,10 @@ def _in_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
 
 
 FIRST_BLOCKS = 2
-"""Number of blocks before the head at which following starts. They provide the block time and cover a typical reorg."""
+"""Number of blocks before the head at which the watcher starts.
+
+These blocks are enough to measure the block time and to undo a typical reorg.
+"""
 OLD_BLOCKS_DELAY_S = 2.0
 """Delay between backfill requests for blocks too old to affect open work. These are not urgent, and endpoints have rate
 limits.
@@ -99,14 +102,17 @@ class BackfillBatch(Generic[E]):
     first: BlockNumber
     events: tuple[E, ...]
     is_old: bool = False
-    """True if nothing that started before this batch can still be open."""
+    """True if the batch is so old that no phase or task that started before it can still be open."""
     is_last: bool = False
     """True if this is the final batch of the backfill."""
 
 
 @dataclass(slots=True)
 class BackfillHorizon:
-    """Finds how far back open work can have started, from the timestamps of a few sampled blocks."""
+    """Finds the oldest block in which a phase or task that is still open can have started.
+
+    The search reads the timestamps of a few sample blocks.
+    """
 
     newest: Block
     next_to_check: BlockNumber
@@ -149,7 +155,9 @@ async def watch_from_now(
         async with aclosing(backfill), aclosing(_interleave(live, backfill)) as merged:
             async for seen in merged:
                 if isinstance(seen, Reorged) and seen.first_removed <= first and first > earliest:
-                    raise RewindError(f"block {seen.first_removed} was replaced, perhaps with some before it")
+                    raise RewindError(
+                        f"a reorg replaced block {seen.first_removed}, and possibly earlier blocks"
+                    )
                 yield seen
 
 

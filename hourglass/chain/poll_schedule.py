@@ -12,14 +12,27 @@ from dataclasses import dataclass, field
 from hourglass.chain.port import Block
 
 MIN_INTERVAL_S = 1.0
-"""Polls are never skipped below this interval, which indicates a preference for low latency or on-demand mining."""
+"""If the configured poll interval is below this many seconds, no polls are skipped.
+
+Such a short interval suggests that the user wants low latency, or that the chain mines on demand.
+"""
 MIN_POLLS_PER_SLOT = 4
 MAX_SLOT_S = 15
-"""The longest gap that counts as a slot. Longer regular gaps indicate an on-demand chain that is used periodically."""
+"""The longest interval between blocks that is treated as a fixed slot time.
+
+Longer regular intervals suggest a chain that mines on demand and receives periodic transactions.
+"""
 MIN_STREAK, MAX_STREAK = 2, 64
-"""Bounds on the number of equal block gaps required before polls are skipped. It doubles when a block arrives early."""
+"""Minimum and maximum number of equally spaced blocks that must be seen before polls are skipped.
+
+The required number doubles whenever a block arrives earlier than predicted.
+"""
 EARLIER_S, LATER_S = 0.03, 0.3
-"""Adjustments to the delay: subtracted after a hit (doubled for each consecutive hit), and added after a miss."""
+"""Steps by which the delay before a slot's first poll is adjusted.
+
+`EARLIER_S` is subtracted if the poll found the new block, and doubles with each consecutive success. `LATER_S` is added
+if the poll came too early.
+"""
 DELAY_SAMPLE_COUNT = 256
 MAX_ADDED_S = 0.2
 """Maximum amount by which the delay may exceed the shortest recently observed delay."""

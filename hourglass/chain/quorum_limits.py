@@ -4,7 +4,10 @@ DAY_S = 86_400
 MAX_TABLE_AGE_S = 13 * DAY_S
 """The maximum operator table age that contracts permit. Stake stays slashable for 14 days after an operator leaves."""
 DEFAULT_TABLE_AGE_S = 10 * DAY_S
-"""Mainnet tables are published weekly, so this leaves three days for a late table."""
+"""The default maximum age of an operator table.
+
+EigenLayer publishes mainnet tables weekly, so the default tolerates a table that is three days late.
+"""
 
 
 def default_min_stake(total_stake: int) -> int:

@@ -75,9 +75,9 @@ async def match_storage(
 
 
 async def require_hash_storage(chain: Chain, definition: WorkflowDefinition) -> None:
-    """Raises ConfigError(CONTRACT_OUTDATED) if a phase stores only hashes and the state machine does not support it.
+    """Raise ConfigError(CONTRACT_OUTDATED) if a phase needs hash-only result storage and the state machine lacks it.
 
-    Delivered results are stored as hashes where that is supported, and in full elsewhere.
+    Phases with a consumer contract are exempt. An older state machine stores their results in full.
     """
     names = [phase.name for phase in definition.phases if phase.hash_only and phase.consumer is None]
     if names and await chain.hash_only_phases(NO_WORKFLOW) is None:

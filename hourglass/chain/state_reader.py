@@ -56,7 +56,10 @@ class StateReader:
     """The cached address of the BN254 certificate verifier, which never changes."""
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
-        """Return a registered workflow, cached. Only a reorg can change it, in which case `phase` evicts it."""
+        """Return a registered workflow.
+
+        Workflows are cached. If a reorg changes a workflow, the `phase` method removes it from the cache.
+        """
         known = self._workflows.get(wanted)
         return known or await self._workflow_reads.read(wanted, partial(self._read_workflow, wanted))
 
@@ -183,9 +186,8 @@ class StateReader:
         return table
 
     async def _read_table(self, table_id: TableId) -> "AnyTable":
-        """Read an operator table from the right verifier.
-
-        A set uses one curve, so the ECDSA verifier is checked first.
+        """Read an operator table from the ECDSA verifier if that verifier has it, and otherwise from the BN254
+        verifier.
         """
         from hourglass.chain.tables.core_chain import default_tables, is_eigenlayer_verifier
         from hourglass.chain.tables.ecdsa import has_ecdsa_table
@@ -218,7 +220,10 @@ class StateReader:
             if self.eigenlayer is not None:
                 holder_of = self.eigenlayer.holder_of
                 if await root_is_disabled(self.calls, verifier, table_id[1]):
-                    raise ChainError(Reason.TABLE_DISABLED, f"{table_id[0]} at {table_id[1]}.")
+                    raise ChainError(
+                        Reason.TABLE_DISABLED,
+                        f"The operator table of {table_id[0]} at {table_id[1]} is disabled.",
+                    )
             return await read_ecdsa_table(call_verifier, *table_id, holder_of)
         if self.eigenlayer is not None:
             return await self.eigenlayer.read(call_verifier, self.calls.call, *table_id)

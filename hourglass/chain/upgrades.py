@@ -26,9 +26,15 @@ VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
 SAME_STORAGE_LAYOUT = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
 """Maps a version to an earlier version with the same storage layout. Such versions can read each other's storage."""
 WITH_NUMBERED_VAULTS = "0.4.0"
-"""The first version in which `setFeeVault` assigns the vault a number, which reduces each execution's storage."""
+"""The first contract version in which `setFeeVault` assigns a number to the fee vault.
+
+Executions then store that number instead of the vault's address, which takes less storage.
+"""
 GAS_OF_CREATION, GAS_OF_BYTE, GAS_OF_UPGRADE = 60_000, 20, 100_000
-"""Approximate gas per deployment, per byte of creation code (excluding code storage), and for the upgrade call."""
+"""Approximate gas costs of an upgrade: per contract deployment, per byte of creation code, and for the upgrade call.
+
+The cost per byte excludes storing the deployed code.
+"""
 VERSION_NEUTRAL_EVENTS = ("Upgraded", "Initialized", "Paused", "Unpaused", "RoleGranted", "RoleRevoked")
 """Events for storage changes that all versions interpret in the same way."""
 
@@ -79,7 +85,10 @@ class UpgradePlan:
         return GAS_OF_UPGRADE + sum(GAS_OF_CREATION + of_byte * len(code) for code in self.missing.values())
 
     async def call(self, chain: EvmChain, by: Address) -> CallContract:
-        """Build the upgrade call. If needed and if `by` is an admin, the call also assigns the fee vault its number."""
+        """Build the call that upgrades the state machine.
+
+        If the fee vault still needs a number and the sender `by` is an admin, the call also assigns that number.
+        """
         assert self.then is not None
         data = b""
         if is_older(self.now, WITH_NUMBERED_VAULTS) and not is_older(self.then, WITH_NUMBERED_VAULTS):

@@ -35,8 +35,10 @@ RETRY_CEILING_S = 5.0
 """Maximum backoff after endpoint failures, so that work resumes soon after the endpoint recovers."""
 
 REREAD_BLOCKS = 16
-"""Number of blocks that are read a second time once as many newer blocks follow. Some endpoints publish a block before
-indexing its logs, and report no events. On a fast chain, a range of blocks counts as one.
+"""Number of newer blocks that must follow a block before its events are read a second time.
+
+The second read is needed because some endpoints publish a block before they have indexed its logs, and report no events
+for it. On a fast chain, each range of blocks that was read together counts as one block.
 """
 MAX_REREAD_BACKLOG = 8 * REREAD_BLOCKS
 """Maximum backlog of blocks awaiting their second read while the endpoint fails. Older blocks are not read again."""
@@ -153,7 +155,7 @@ class _Watcher(Generic[E]):
     seen: BlockNumber = BlockNumber(0)
     """The number of the latest head block."""
     announced_before: int = 0
-    """The notification count of `heads` at the time the head was requested."""
+    """The number of new-block notifications that had been received when the head block was last requested."""
     announced: Block | None = None
     concurrency: int = MAX_CONCURRENT_BLOCKS
     """Number of blocks near the head to read concurrently. Drops to one after a failure, which may be a rate limit."""
@@ -162,7 +164,10 @@ class _Watcher(Generic[E]):
     """The block timestamp up to which hashes are checked at every poll."""
     read_once: list[_PendingReread] = field(default_factory=list)
     read_again_at: int = 2 * REREAD_BLOCKS
-    """The length of `read_once` at which the oldest entries are read again. Raised after a failed second read."""
+    """The number of entries that `read_once` must reach before its oldest blocks are read a second time.
+
+    The number increases if a second read fails.
+    """
 
     @property
     def caught_up(self) -> bool:

@@ -12,7 +12,10 @@ from hourglass.reasons import Reason
 
 MALFORMED = "malformed"
 MAX_HEAD_AGE_S = 60
-"""An endpoint does not vote for a block as the head if its own head is more than this many seconds newer."""
+"""Maximum age of a block that the endpoint quorum can accept as the head, in seconds.
+
+An endpoint votes for a block only if its own head block is at most this much newer.
+"""
 
 V = TypeVar("V")
 

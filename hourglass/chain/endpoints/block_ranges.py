@@ -16,8 +16,9 @@ WIDEST_RANGE = 1_000_000
 MANY_EVENTS = 1_000
 """If a response has at least this many events, the next range does not exceed MAX_RANGE."""
 SUCCESSES_BEFORE_PROBE = 64
-"""Number of successful requests after which a larger range is retried; doubled each time. An earlier rejection may have
-been caused by the number of events and not by the range.
+"""Number of successful requests after which a larger block range is tried again. The number doubles each time.
+
+A larger range may succeed later, because the endpoint may have rejected it only for containing too many events.
 """
 
 
@@ -34,7 +35,7 @@ class RangeSize:
     _smallest_rejected: int = MAX_RANGE + 1
     """The smallest range size that the endpoint rejected."""
     _limit: int = 0
-    """The range limit that was found before the last retry of a larger range."""
+    """The endpoint's block range limit, as measured before a larger range was last tried."""
     _successes: int = 0
     _probe_after: int = SUCCESSES_BEFORE_PROBE
 
@@ -75,8 +76,9 @@ class RangeSize:
         self.blocks = max(1, self.blocks // 4)
 
     def _cap_range(self) -> None:
-        """Cap the range after one failure above MAX_RANGE. The range is already large, so the exact limit is not worth
-        finding.
+        """Shrink the block range after a request for more than MAX_RANGE blocks failed, and never grow it again.
+
+        At this size, finding the endpoint's exact limit would save few requests.
         """
         smaller = self._last_accepted if self._last_accepted < self.blocks else self.blocks // 4
         self.blocks = self.max_blocks = max(MAX_RANGE, smaller)

@@ -20,7 +20,9 @@ MIN_LAG_S = 30.0
 BLOCK_TIME_SAMPLE_BLOCKS = 1_000
 """Number of blocks over which the average block time is measured."""
 LATE_BLOCK_EXPIRY_S = 60.0
-"""Seconds for which a late block counts as lag if no block follows. On an idle chain, the endpoint may have caught up.
+"""Seconds for which a block that was reported late marks the endpoint as lagging.
+
+The mark expires because an idle chain produces no new block that could show that the endpoint has caught up.
 """
 DEVELOPMENT_CLIENTS = ("anvil", "hardhat")
 """Prefixes of the `web3_clientVersion` of development nodes, including nodes that fork a real chain."""
@@ -33,7 +35,7 @@ class BlockDelayTracker:
     _newest: Block | None = None
     _seen_at: float = 0.0
     _clock_offset_s: float = float("inf")
-    """The smallest delay observed so far, taken as the offset of the chain's clock."""
+    """The estimated offset between the local clock and the chain's clock: the smallest block delay observed so far."""
     _late_s: float = 0.0
     _late_at: float = float("-inf")
 

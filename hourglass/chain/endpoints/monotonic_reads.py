@@ -26,8 +26,10 @@ PINNED_BY_NUMBER = frozenset({"eth_getCode", "eth_estimateGas", "eth_createAcces
 HEAD_CACHE_S = 0.3
 """Maximum time for which the head block is cached and shared between related reads."""
 HEAD_CACHE_ROUND_TRIPS = 2
-"""Maximum cache time of the head block, in RPC round trips. Another program needs more round trips than this to send a
-transaction, so the cache does not hide that transaction.
+"""Maximum time for which the head block is cached, measured in RPC round trips.
+
+Sending a transaction takes more round trips than this. The cache therefore expires before a transaction that another
+program starts in the meantime can be mined.
 """
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 5.0
 INITIAL_HEAD_POLLS = 3
@@ -62,7 +64,7 @@ class MonotonicReads:
     """
     _newest: SeenBlock | None = field(default=None, init=False)
     _older_since: float | None = field(default=None, init=False)
-    """The time since which every response has reported an older head than the highest block seen."""
+    """The time at which the endpoint began to report a head block below the highest block seen so far."""
     _head_cache: CachedRead[SeenBlock] = field(init=False)
     _mined: set[str] = field(default_factory=set, init=False)
     """Hashes of the transactions for which a receipt has been returned."""

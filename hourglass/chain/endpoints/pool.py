@@ -102,8 +102,10 @@ class EndpointPool:
     quorum: int = 1
     max_lag: LagLimit = field(default_factory=LagLimit)
     votes_on_head: bool = False
-    """If True, the head block also needs a quorum. Agents set this, because their journal relies on the head's
-    timestamp. Watchers do not, because they follow one endpoint's history.
+    """If True, the head block also requires an endpoint quorum.
+
+    Agents enable this, because their journal relies on the head block's timestamp. Event watchers leave it off, because
+    they follow the history of a single endpoint.
     """
     _current: Endpoint | None = None
     _compare_at: float = 0.0
@@ -324,9 +326,10 @@ class EndpointPool:
         raise self._no_quorum_error(min(len(heads), self.quorum - 1))
 
     async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
-        """Count the endpoints that agree on the block and whose own head is not much newer.
+        """Count the endpoints that have the block `head` and whose own head block is not much newer.
 
-        Without the recency check, one endpoint could report an old head and so choose the state that all others read.
+        All endpoints agree on old blocks. Without the age limit, a malicious endpoint could report an old block as its
+        head and make the pool read outdated state.
         """
         heads = [other for other in heads if other.timestamp <= head.timestamp + MAX_HEAD_AGE_S]
         agreeing = sum(other.block == head.block for other in heads)
@@ -341,10 +344,10 @@ class EndpointPool:
         return agreeing + len(await self._query_in_parallel(others, agrees, self.quorum - agreeing))
 
     async def _quorum_read_or_none(self, request: tuple[Any, ...], voted: FieldExtractor) -> Any:
-        """Return the receipt or block that a quorum agrees on, or None if fewer than a quorum have it.
+        """Return the receipt or block that a quorum of endpoints agrees on, or None if too few endpoints have it.
 
-        These need a quorum because agents take starting events from receipts, and read state at the block hash returned
-        for a block number.
+        Receipts need a quorum because agents read from them the events that start executions. Blocks need a quorum
+        because agents use a block's hash to select the state that they read.
         """
         votes = await self._collect_at_least(self.quorum, partial(self._vote, request, voted=voted))
         known = [vote for vote in votes if vote.response is not None]
@@ -387,10 +390,10 @@ class EndpointPool:
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
     async def _collect_at_least(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
-        """Collect at least `count` responses from the voting endpoints.
+        """Query the voting endpoints and return at least `count` responses.
 
-        If there are too few, an endpoint's JSON-RPC error is raised in preference, so the caller can try a smaller
-        range.
+        If too few endpoints respond and one returned a JSON-RPC error, that error is raised, so that the caller can
+        retry with a smaller block range. Otherwise the error reports the missing quorum.
         """
         responses, refusals = await self._votes(self._voters(), fetch)
         if len(responses) < count:
@@ -398,7 +401,11 @@ class EndpointPool:
         return responses
 
     def _voters(self) -> list[Endpoint]:
-        """Return the endpoints that vote. If too few are healthy, include those that were only unresponsive."""
+        """Return the endpoints that take part in a quorum vote.
+
+        These are the healthy endpoints. If they are too few for a quorum, endpoints with temporary failures are
+        included too.
+        """
         healthy = [member for member in self.members if self._is_healthy(member)]
         if len(healthy) >= self.quorum:
             return healthy
@@ -511,10 +518,10 @@ class EndpointPool:
         return await self._head(endpoint)
 
     async def _compare_heads(self) -> None:
-        """Mark endpoints unhealthy if they lag too far or have switched to another chain.
+        """Mark endpoints as unhealthy if they lag too far behind the others or have switched to another chain.
 
-        With three or more endpoints, lag is measured against the highest block that a quorum, and at least two
-        endpoints, have reached.
+        If three or more endpoints respond, a single endpoint cannot make the others appear to lag. The reference block
+        must have been reached by a quorum of endpoints, and by at least two.
         """
         if loop_time() < self._compare_at:
             return
@@ -546,8 +553,9 @@ class EndpointPool:
         log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=backoff)
 
     def _mark_healthy(self, endpoint: Endpoint) -> None:
-        """Mark an endpoint healthy after a response. An endpoint that dissented or lagged must first finish its
-        backoff.
+        """Mark an endpoint as healthy after it has responded.
+
+        An endpoint that lagged or contradicted the quorum stays unhealthy until its backoff ends.
         """
         if endpoint.reason is None or not (
             endpoint.reason in RETRYABLE_RPC_REASONS or self._is_healthy(endpoint)
@@ -560,7 +568,10 @@ class EndpointPool:
 
 
 def _read_at(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, ...]:
-    """Build a state read pinned to `head`, by block hash for methods where all endpoints accept a hash (EIP-1898)."""
+    """Build a request that reads state at the block `head`.
+
+    The block is identified by hash (EIP-1898) if all endpoints support that for the method, and otherwise by number.
+    """
     by_hash = method in ("eth_call", "eth_getBalance")
     return method, *parameters, {"blockHash": head.hash} if by_hash else hex(head.number)
 

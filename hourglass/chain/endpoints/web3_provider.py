@@ -391,12 +391,15 @@ class Web3Account:
                 raise ValueError("the transaction was signed by another account")
         except RpcRefusedError as error:
             raise SignerError(
-                Reason.SIGNER_REFUSED, f"Neither middleware nor node signs for {self.address}: {error}"
+                Reason.SIGNER_REFUSED,
+                f"Neither the web3.py middleware nor the RPC node can sign for {self.address}: {error}",
             ) from None
         except ChainError as error:
             raise SignerError(Reason.SIGNER_UNREACHABLE, error.detail) from error
         except (Web3Exception, ValueError) as error:
-            raise SignerError(Reason.SIGNER_FALSE, f"web3.py for {self.address}: {error}") from error
+            raise SignerError(
+                Reason.SIGNER_FALSE, f"web3.py failed to sign a transaction for {self.address}: {error}"
+            ) from error
         return raw
 
     async def _intercept_transaction(self, method: RPCEndpoint, parameters: Any) -> RPCResponse:

@@ -16,7 +16,10 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, ReferenceTimestamp
 
 UNKNOWN_CHAIN = 1
-"""Placeholder chain ID. The settings have no chain ID for the core contracts, and a single endpoint needs none."""
+"""Placeholder for the ID of the chain with EigenLayer's core contracts.
+
+The settings do not specify that ID, and a connection to a single endpoint does not need it.
+"""
 SETTING_ADVICE = (
     "Set `chain.eigenlayer.rpc_url` to an archive endpoint of Ethereum, or of Sepolia for a test network. "
     "For a private deployment of EigenLayer, set `key_registrar` and `cross_chain_registry` in `chain.eigenlayer`."
@@ -25,7 +28,10 @@ ARCHIVE_ADVICE = "Set `chain.eigenlayer.rpc_url` to an archive endpoint of the c
 
 
 async def is_eigenlayer_verifier(calls: ContractCalls, verifier: Address) -> bool:
-    """Return True if the verifier gets its tables through a table updater that keeps roots. Raises ChainError."""
+    """Return True if the certificate verifier is EigenLayer's. Raises ChainError.
+
+    EigenLayer's verifier is recognized by its table updater contract, which stores table roots.
+    """
     try:
         return await root_validity(calls, verifier, ReferenceTimestamp(0)) is not None
     except ChainError as error:

@@ -78,7 +78,7 @@ https://github.com/Layr-Labs/eigenlayer-contracts#deployments
 
 @dataclass(slots=True)
 class EigenLayerTables:
-    """Reads tables from EigenLayer's contracts. `core` and `verifier` are ABIs."""
+    """Reads operator tables from EigenLayer's contracts."""
 
     contracts: CoreContracts
     core: Contract
@@ -94,9 +94,9 @@ class EigenLayerTables:
         operator_set: OperatorSetId,
         timestamp: ReferenceTimestamp,
     ) -> OperatorTable:
-        """Rebuild and verify an operator table. `ask` calls the verifier, and `ask_updater` other contracts on its
-        chain.
+        """Rebuild an operator table and check it against the verifier's root.
 
+        `ask` calls the certificate verifier. `ask_updater` calls the table updater, which is on the verifier's chain.
         Raises ChainError with reason TABLE_UNAVAILABLE, TABLE_DISABLED or TABLE_MISMATCH.
         """
         where = f"{operator_set} at {timestamp}"
@@ -172,7 +172,9 @@ class EigenLayerTables:
                 member, G1Point(x1, y1).check(), G2Point(*x2, *y2).check(default_backend()), weights
             )
         except PointError as error:
-            raise ChainError(Reason.TABLE_MISMATCH, f"{member}'s key: {error.detail}") from error
+            raise ChainError(
+                Reason.TABLE_MISMATCH, f"The key of operator {member} is invalid: {error.detail}"
+            ) from error
 
     async def _call_registrar(self, registrar: "_View", function: str, *arguments: Any) -> tuple[Any, ...]:
         """Call the key registrar, with a concurrency limit and retries. Raises ChainError."""

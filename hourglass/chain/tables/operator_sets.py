@@ -58,7 +58,10 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
         verifier, newest, _ = await _latest_table_info(chain, operator_set)
         timestamp = ReferenceTimestamp(newest)
         if newest and await root_is_disabled(chain, verifier, timestamp):
-            raise ChainError(Reason.TABLE_DISABLED, f"{operator_set} at {newest}, which is its latest table.")
+            raise ChainError(
+                Reason.TABLE_DISABLED,
+                f"The latest operator table of {operator_set}, at {newest}, is disabled.",
+            )
 
 
 async def bn254_end(chain: "EvmChain") -> ChainTime | None:

@@ -153,7 +153,11 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
             )
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
     if mailbox_hash != task_message_hash(*PROBE):
-        raise ChainError(Reason.MAILBOX_UNSUITED, f"{mailbox.address} on chain {chain.chain_id}.")
+        raise ChainError(
+            Reason.MAILBOX_UNSUITED,
+            f"The mailbox {mailbox.address} on chain {chain.chain_id} expects a different message hash than "
+            "operators sign.",
+        )
     return mailbox
 
 

@@ -21,7 +21,7 @@ class TaskIndex:
     _created: dict[TaskHash, tuple[BlockNumber, TaskCreated]] = field(default_factory=dict)
     _verified: dict[TaskHash, BlockNumber] = field(default_factory=dict)
     _expired: dict[TaskHash, BlockNumber] = field(default_factory=dict)
-    """Tasks past their deadline, mapped to the latest block at the time they were first seen to be expired."""
+    """The expired tasks, each with the number of the head block at which its expiry was first noticed."""
     _newest: BlockNumber = BlockNumber(0)
     _pruned_through: BlockNumber = BlockNumber(-1)
     """The highest block whose events have been dropped."""

@@ -30,7 +30,9 @@ class Web3SignerConfig(StrictModel):
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError("expected an http or https URL")
         if parts.username or parts.password or parts.query:
-            raise ValueError("use a client certificate, not credentials in the URL")
+            raise ValueError(
+                "the URL must not contain credentials or a query; use a client certificate instead"
+            )
         return value.rstrip("/")
 
     @model_validator(mode="after")
@@ -39,7 +41,9 @@ class Web3SignerConfig(StrictModel):
             raise ValueError("set both client_certificate_file and client_key_file, or neither")
         files = (self.ca_file, self.client_certificate_file)
         if not self.url.startswith("https:") and any(file is not None for file in files):
-            raise ValueError("use certificates only with https")
+            raise ValueError(
+                "certificate files are set, but the URL is not https; use certificates only with https"
+            )
         return self
 
 

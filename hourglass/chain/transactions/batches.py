@@ -16,7 +16,10 @@ from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 MAX_BATCH_CALLS = 16
 """Maximum number of calls in one batch, which leaves about a million gas for each call."""
 MIN_CALL_GAS = 700_000
-"""Gas for a 32-byte result with fees on the Amsterdam fork, if the verifier does not have to cache a non-signer."""
+"""The gas needed to submit a 32-byte result and settle its fees, at the prices of Ethereum's Amsterdam fork.
+
+The figure assumes that the verifier does not have to cache a new non-signer.
+"""
 TRANSACTION_GAS = 21_000
 BYTE_GAS = 16
 """Gas cost per byte of calldata."""
@@ -36,9 +39,10 @@ def simulated_limit(calldata: Sequence[bytes]) -> int:
 
 
 def limits_for_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> list[int]:
-    """Distribute a simulation's gas so that the first call to prove a non-signer has enough gas to cache it.
+    """Return the gas limit of each call in a simulated batch, allowing for non-signer proofs.
 
-    Later calls find the non-signer cached. `even_limit` is each call's gas limit under an equal split.
+    The first call that proves a non-signer needs extra gas, because the verifier then caches that operator.
+    `even_limit` is the limit that each call would get if the gas were split equally.
     """
     proven, new_proofs = set[object](), []
     for certificate in (call.certificate for call in calls):

@@ -21,7 +21,10 @@ if TYPE_CHECKING:
     from hourglass.chain.calls import Batch, Call, SubmitPhaseResult
 
 POSSIBLY_OUT_OF_GAS = frozenset({Reason.CALL_REFUSED, Reason.CERTIFICATE_REJECTED})
-"""Reason codes that running out of gas can cause. A verifier that cannot finish its check reports a failed check."""
+"""Reason codes that can also mean that a call ran out of gas.
+
+A verifier that runs out of gas during a check reports that the check failed.
+"""
 
 
 @dataclass

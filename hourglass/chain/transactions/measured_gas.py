@@ -30,27 +30,30 @@ EXECUTE = Cost(135_947, 2)
 SUBMIT = Cost(247_778, 1)
 """Cost of submitting a result. Snapshot entry: "submitPhaseResult, last phase, all signed"."""
 START = Cost(41_468, 1)
-"""Cost of starting one more phase: the snapshot entry "submitPhaseResult, starts 63 others" minus SUBMIT, divided by
-63.
+"""The gas cost of each additional phase that a result starts.
+
+The figure is the extra cost of a submission that starts 63 phases, divided by 63.
 """
 NON_SIGNER = Cost(104_738, 4)
-"""Cost of an uncached non-signer: the snapshot entry "submitPhaseResult, last phase, one new non-signer" minus SUBMIT.
-"""
+"""The extra gas cost of a certificate for each non-signer that the verifier has not cached yet."""
 NON_SIGNER_LIMIT = NON_SIGNER.at(AMSTERDAM) * 11 // 10
 """Enough gas for an uncached non-signer on any chain. The extra 10% covers the longer Merkle proofs of large tables."""
 ECDSA_SIGNATURE_BYTES = 65
 ECDSA_SUBMIT = Cost(95_188, 1)
 """Cost of submitting a result for an ECDSA operator set, excluding the cost per signer."""
 ECDSA_SIGNER = 37_500
-"""Gas per ECDSA signer. Not from contracts/snapshots/gas.json, because EigenLayer's verifier costs more than the local
-one.
+"""The gas cost of each signer of an ECDSA certificate, with EigenLayer's verifier.
+
+The figure does not come from contracts/snapshots/gas.json, which measures the cheaper local verifier.
 """
 ECDSA_SEARCH = 470
 """Gas per ECDSA signer and set member, because EigenLayer's verifier searches all members for each signer."""
 STORE_HASHES = Cost(40_338, 0)
 """Cost of a `storeHashesOnly` call, as measured by `hourglass bench gas`."""
 SETTLE = Cost(66_200, 1)
-"""Cost of settling fees: "submitPhaseResult, a hash, with fees" in `hourglass bench gas`, minus the same without fees.
+"""The extra gas cost of submitting a result when the phase's fees must also be settled.
+
+The figure comes from `hourglass bench gas`, which measures a submission with and without fees.
 """
 
 
@@ -60,9 +63,10 @@ def non_signer_gas(new_slot_gas: int) -> int:
 
 
 def certificate_allowance(certificate: AnyCertificate, members: int) -> int:
-    """Return the most gas that a verifier takes for the parts of a certificate that grow with the operator set.
+    """Return an upper bound on the verification gas that depends on the size of the operator set.
 
-    These are a BLS certificate's non-signers, at the Amsterdam fork's prices, or an ECDSA certificate's signers.
+    For a BLS certificate, this is the gas for its non-signers at the Amsterdam fork's prices. For an ECDSA certificate,
+    it is the gas for its signers.
     """
     if isinstance(certificate, Certificate):
         return len(certificate.non_signer_witnesses) * NON_SIGNER_LIMIT

@@ -21,10 +21,14 @@ from hourglass.workflow.identifiers import TxHash
 MAX_REMEMBERED_NONCES = 256
 """Number of mined transactions to remember, so that they can be resent if a reorg removes them."""
 MAX_PENDING_NONCES = 1_024
-"""Maximum number of pending nonces. Mempools accept no more per account, and each gap costs a cancellation."""
+"""Maximum number of pending nonces.
+
+Mempools limit the pending transactions per account, and every unused nonce must be filled with a cancellation.
+"""
 MAX_NONCE_ROLLBACK = 64
-"""Maximum drop in the mined nonce that is accepted immediately. A larger drop is more likely an unsynced node than a
-reorg.
+"""The largest decrease in the account's mined nonce that is immediately accepted as a reorg.
+
+A larger decrease more likely comes from an RPC node that is not synced.
 """
 
 
@@ -72,7 +76,10 @@ class TrackedNonce:
     """The time at which the current fees were set, or at which the nonce was first tracked."""
     cause: Cause = Cause.CREATOR
     purposes: frozenset[Hashable] = frozenset()
-    """Keys for the effects of this nonce's calls. A call is replaced only by a call with the same purpose."""
+    """Keys that identify what this nonce's calls do, such as completing a specific phase.
+
+    The nonce's call is replaced only by a call with a matching key.
+    """
     sent_at: float = float("-inf")
     """The time at which a transaction was last sent with this nonce."""
     transactions: list[SentTransaction] = field(default_factory=list)
@@ -80,7 +87,7 @@ class TrackedNonce:
     """Number of callers waiting for this nonce's outcome."""
     outcome: Outcome | None = None
     used_since: float | None = None
-    """The time since which the chain has reported the nonce as consumed, although we have no receipt."""
+    """The time at which the chain first reported the nonce as used while no receipt was available."""
     mined_at: float = float("-inf")
     """The time at which a transaction with this nonce was first seen mined."""
     reported: Receipt | None = None
@@ -88,17 +95,18 @@ class TrackedNonce:
     last_plan: TransactionPlan | None = None
     """The highest fees tried with this nonce, even if no endpoint accepted them."""
     is_counted: bool = False
-    """True if the cost has been added to the spending totals. Prevents double counting after a reorg, or after a
-    lagging endpoint looks like one.
+    """True if the transaction's cost has been added to the spending totals.
+
+    The flag prevents the cost from being counted twice if the transaction disappears and is seen mined again.
     """
     is_outbid: bool = False
     """True if the mempool rejected the last fees as too low to replace another transaction with this nonce."""
 
     @property
     def is_consumed(self) -> bool:
-        """True if the transaction that consumed the nonce is known.
+        """True if a mined transaction is known to have used this nonce.
 
-        An abandoned call does not count: it may be mined.
+        False for an abandoned call, whose transaction may still be pending.
         """
         return isinstance(self.outcome, Mined | Replaced)
 
@@ -148,7 +156,10 @@ class NonceTracker:
     """The time since which the chain's nonces have contradicted earlier reads."""
     _mined: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     _deferred: list[tuple[frozenset[Hashable], float]] = field(default_factory=list, init=False)
-    """Purposes that another sender's pending transaction already serves, each with the time it was first seen."""
+    """The calls that this sender is holding back because another sender's pending transaction has the same effect.
+
+    Each call's key maps to the time at which the wait began.
+    """
 
     # ── Nonces reported by the chain ──────────────────────────────────────────────────────────────────
 
@@ -241,10 +252,10 @@ class NonceTracker:
     # ── Duplicate detection ───────────────────────────────────────────────────────────────────────────
 
     def find(self, call: Call) -> TrackedNonce | None:
-        """Return an existing nonce that the caller should wait for instead of sending this call, or None.
+        """Return a tracked nonce whose transaction already performs this call, or None if the call must be sent.
 
-        This is a pending nonce with the same purpose, or a mined nonce whose receipt no caller has received. Concurrent
-        requests for a repeatable call are not merged: each gets its own transaction.
+        The nonce is either pending, or mined with a receipt that no caller has received yet. A call that can succeed
+        more than once is not shared between concurrent callers: each caller gets its own transaction.
         """
         for tracked in self._successes(call):
             # If the receipt was already returned, the caller wants a new transaction.
@@ -256,9 +267,10 @@ class NonceTracker:
         return None
 
     def just_mined(self, call: Call, now: float) -> TrackedNonce | None:
-        """Return the nonce with which this result submission was recently mined, or None.
+        """Return the nonce of a recently mined transaction that already submitted this result, or None.
 
-        If a simulation still accepts such a submission, the endpoint is a block behind.
+        The sender needs this check because an endpoint that is one block behind would still simulate the submission
+        successfully.
         """
         if not isinstance(call, SubmitPhaseResult | SubmitTaskResult):
             return None
@@ -302,7 +314,10 @@ class NonceTracker:
         return [(tracked, action) for tracked, action in found if action is not None]
 
     def _track_unmined(self, until: int, now: float) -> None:
-        """Track every unmined nonce up to our highest or `until`, including reorged nonces, leftovers and gaps."""
+        """Start tracking every unmined nonce below `until` or below the end of the tracked range, whichever is higher.
+
+        This picks up transactions that a reorg removed, transactions of a previous run, and unused nonces.
+        """
         for nonce in [nonce for nonce in self._mined if nonce >= self.mined]:
             tracked = self._mined.pop(nonce)
             tracked.outcome, tracked.since, tracked.used_since = None, now, None
@@ -332,7 +347,7 @@ class NonceTracker:
 
 
 def _with_same_purpose(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:
-    """Iterate over the nonces that share a purpose with this call."""
+    """Iterate over the tracked nonces whose transactions have the same effect as this call."""
     purposes = _purposes(call)
     return (tracked for tracked in nonces.values() if not purposes.isdisjoint(tracked.purposes))
 

@@ -14,8 +14,9 @@ BUMP_PERMILLE = 1_125
 MIN_BUMP_PERMILLE = 1_100
 """Minimum multiplier that nodes require on both fees of a replacement, in thousandths."""
 LOWEST_REFUNDED_TIP_WEI, HIGHEST_REFUNDED_TIP_WEI = 10**8, 2 * 10**9
-"""Bounds of the priority fee that contracts reimburse, which follows the base fee. See
-contracts/src/libraries/GasPrices.sol.
+"""Minimum and maximum priority fee that the contracts reimburse, in wei per gas.
+
+Within these bounds, the reimbursed fee depends on the base fee. See contracts/src/libraries/GasPrices.sol.
 """
 
 
@@ -52,7 +53,10 @@ def cap_tip_to_refund(quote: FeeQuote) -> FeeQuote:
 
 
 def _gas_limit(estimate: int) -> int:
-    """Add a margin to an estimate. Exceed GAS_CAP only if needed, because the fee vault cannot measure gas above it."""
+    """Return the gas limit for a transaction: its gas estimate plus a safety margin.
+
+    The limit exceeds GAS_CAP only if the call needs that much, because the fee vault cannot measure gas above GAS_CAP.
+    """
     ceiling = GAS_CAP if estimate <= GAS_CAP else MAX_SIMULATION_GAS
     return min(estimate * (100 + GAS_MARGIN_PERCENT) // 100, ceiling)
 

@@ -105,9 +105,9 @@ class TransactionSubmitter:
         return tx_hash
 
     async def _may_have_transaction(self, tx_hash: TxHash) -> bool:
-        """Return True if the endpoint has the transaction or does not respond.
+        """Return True if the endpoint has the transaction, or if the endpoint does not respond.
 
-        Guessing False could send a call twice.
+        An unknown state counts as True, because the caller would otherwise send the same call a second time.
         """
         try:
             return await self.calls.request("eth_getTransactionByHash", "0x" + tx_hash.hex()) is not None

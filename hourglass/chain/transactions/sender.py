@@ -34,12 +34,16 @@ from hourglass.reasons import Reason
 WEI_PER_ETHER = 10**18
 SPENDING_LIMIT_REASONS = (Reason.SPEND_CAPPED, Reason.STRANGERS_CAPPED)
 FEE_QUOTE_TTL_S = 0.5
-"""Seconds for which a fee quote is cached. The base fee grows at most 12.5% per block, and transactions allow for
-double.
+"""Seconds for which a fee quote is cached.
+
+A slightly old quote is safe: the base fee grows by at most 12.5% per block, and transactions offer up to twice the
+quoted base fee.
 """
 
 SendResult = TrackedNonce | ChainError | None
-"""The result of trying to send a call: its nonce, an error, or None if a previous run's transactions must finish first.
+"""The outcome of trying to send a call: the call's tracked nonce, or an error.
+
+None means that the call was not sent, because transactions of a previous run are still pending.
 """
 
 
@@ -300,10 +304,10 @@ class TransactionSender:
         ]
 
     async def _simulate(self, call: Call) -> int | RevertedError:
-        """Return a call's gas estimate or its revert.
+        """Simulate a call, and return its gas estimate or its revert error.
 
-        Unless the call is an uncontested result, it is simulated after pending transactions, to detect that another
-        aggregator has already sent it.
+        The simulation normally runs after the pending transactions, to detect that another aggregator has already sent
+        the call. A result that no other aggregator can have submitted is simulated on the latest block.
         """
         after_pool = not isinstance(call, SubmitPhaseResult) or call.is_contested
         try:

@@ -14,13 +14,15 @@ WEI_PER_GWEI = 10**9
 REFUNDED_PERCENT = 50
 """Percentage of the daily budget that reimbursable calls may use. The rest is reserved for submitting certificates."""
 UNPAID_PERCENT = 50
-"""Percentage of the third-party budget available to third parties that pay no fee. The rest is reserved for paying
-third parties, whose gas also counts until the fee vault reimburses it.
+"""Percentage of the third-party budget that executions without a fee may use.
+
+The rest is reserved for third parties that pay a fee. Their gas counts against the budget until the fee vault
+reimburses it.
 """
 DAY_S = 86_400.0
 MINUTE_S = 60.0
 MAX_NONCES = 1_024
-"""Number of recent transactions whose costs are tracked individually. This is more than a reorg can remove."""
+"""Number of recent transactions whose costs are tracked individually, so that a reorg cannot count a cost twice."""
 CAPPED_COOLDOWN_S = 30.0
 """Seconds for which third-party calls are rejected without simulation after their limit is hit. Thousands may be
 waiting, and simulating each costs RPC requests.

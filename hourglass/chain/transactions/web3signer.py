@@ -114,7 +114,10 @@ class Web3SignerAccount:
                     return str(public_key)
         except (ValueError, TypeError, RecursionError) as error:
             raise self._error(Reason.SIGNER_FALSE, "the response is not a list of public keys") from error
-        raise self._error(Reason.SIGNER_REFUSED, "the signer has no such key")
+        raise self._error(
+            Reason.SIGNER_REFUSED,
+            "the signer has no such key: none of its public keys matches the configured address",
+        )
 
     async def _rpc(self, method: str, parameters: list[Any]) -> Any:
         payload = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
