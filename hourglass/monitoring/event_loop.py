@@ -10,7 +10,11 @@ from typing import TypeVar
 INTERVAL_S = 0.05
 """Sampling interval. A stall can be underestimated by up to this amount."""
 WINDOW_S = 60.0
-"""A stall is reported for one to two windows, so that Prometheus sees it if it scrapes at least once a minute."""
+"""Length of a measurement window, in seconds.
+
+The longest stall stays in the metric for at least one window, so that a Prometheus server that scrapes once a minute
+sees it.
+"""
 
 
 @dataclass(slots=True)
@@ -70,7 +74,10 @@ class LoopThrottle:
     _slice_start: float = field(default_factory=time.thread_time)
 
     async def pause(self) -> None:
-        """Sleep for as long as the computation has run since the last sleep, once that exceeds `MIN_SLICE_S`."""
+        """Pause the computation for as long as it has run since the previous pause.
+
+        Does nothing until the computation has run for `MIN_SLICE_S`.
+        """
         elapsed_s = time.thread_time() - self._slice_start
         if elapsed_s >= MIN_SLICE_S:
             await asyncio.sleep(elapsed_s)

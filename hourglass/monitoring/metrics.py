@@ -102,7 +102,10 @@ class Histogram:
 
 
 def count_by_reason(metric: Metric, counts: Mapping[Reason, int]) -> Family:
-    """Build a metric family with a sample for every reason code. Zeros let a first occurrence show as an increase."""
+    """Build a metric family with one sample per reason code, including codes whose count is zero.
+
+    Prometheus needs the zero sample to detect the first occurrence of a code as an increase.
+    """
     return metric.with_samples({(reason.code,): counts.get(reason, 0) for reason in Reason})
 
 

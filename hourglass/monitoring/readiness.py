@@ -23,7 +23,10 @@ CERTIFICATE_CHECK_INTERVAL_S = 3_600.0
 CACHE_TTL_S = 1.0
 """How long a result is cached, so that frequent requests do not load the node or the RPC endpoint."""
 CHAIN_CHECK_REUSE_S = 60.0
-"""How long alerts reuse a passed chain check: half the time for which the check must fail before an alert fires."""
+"""Seconds for which alert evaluation reuses a successful chain check.
+
+The value is half of the time for which the check must fail before an alert fires.
+"""
 
 T = TypeVar("T")
 
@@ -60,7 +63,7 @@ class ReadinessCheck:
     reuse_for_s: float = 0.0
     """How long alerts may reuse a passed result. Set for checks that cost requests to the RPC endpoint."""
     depends_on: Callable[[], object] = lambda: None
-    """Returns a value that invalidates a reused result when it changes."""
+    """A function that returns the state on which the check depends. If that state changes, the check runs again."""
 
     async def failure(self) -> HourglassError | None:
         """Run the check, and return its error or None if it passes."""
@@ -128,7 +131,8 @@ class Readiness:
     async def failures(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
         """Run the checks, and return each check's error, or None if it passed.
 
-        A passed check is not repeated for the fraction `reuse` of its `reuse_for_s`. Health probes use 0.
+        A check that passed less than `reuse * reuse_for_s` seconds ago is not run again. Health probes pass 0 for
+        `reuse`.
         """
         found = await (self._run_all(reuse) if reuse else self._cached_results.get())
         reason = self._not_ready_reason()

@@ -31,7 +31,10 @@ from hourglass.secrets.redaction import redact_json
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
-"""Half of the default limit on open files per process. The node needs the other half for its own work."""
+"""Maximum number of open connections to the status API.
+
+The value is half of a process's default limit on open files, which leaves the other half for the node's own work.
+"""
 MAX_REQUEST_BYTES = 16 * 1024
 """Maximum request body size. Requests are small, and every open connection can make the node buffer this much."""
 

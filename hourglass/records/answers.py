@@ -182,9 +182,10 @@ def _merge_answer(first: Answer, second: Answer) -> Answer:
 
 
 def _is_more_informative(candidate: Problem | None, current: Problem | None) -> bool:
-    """Return True if `candidate` explains the failure better than `current`.
+    """Return True if the problem `candidate` explains an operator's failure better than `current`.
 
-    A restarted aggregator has seen only the latest problem, which may hide an earlier failure of the operator's code.
+    A missed tick or a failure of a shared performer process can be a consequence of an earlier problem. The earlier
+    problem, such as an error in the phase's own handler, is then the better explanation.
     """
     if current is None or candidate is None:
         return current is None
@@ -194,7 +195,10 @@ def _is_more_informative(candidate: Problem | None, current: Problem | None) -> 
 
 
 def _without_late_request(answer: Answer) -> Answer:
-    """Drop a TICK_MISSED problem if the operator had responded and only refused a late repeat of the request."""
+    """Drop a TICK_MISSED problem if the operator did respond to the tick.
+
+    In that case, the operator refused only a repeated request that arrived after the tick had ended.
+    """
     if answer.has_responded and answer.problem is not None and answer.problem.reason is Reason.TICK_MISSED:
         return replace(answer, problem=None)
     return answer

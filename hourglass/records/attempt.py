@@ -153,10 +153,10 @@ class PhaseAttempt:
 
     @property
     def is_condition_unmet(self) -> bool:
-        """True if the chain has no indication that the phase's condition was met.
+        """True if the on-chain state shows that the phase's condition was not met.
 
-        A SKIPPED status alone is not enough, because state machines up to release 0.3.0 also skip a late phase whose
-        condition holds.
+        The status SKIPPED does not prove this by itself. State machines up to release 0.3.0 also report SKIPPED for a
+        phase whose condition held but whose result was late.
         """
         return self.waiting or (self.status is PhaseStatus.SKIPPED and not self.is_condition_met)
 

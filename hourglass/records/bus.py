@@ -91,10 +91,11 @@ async def read_attempt_messages(bus: StreamReader, attempt: PhaseAttempt) -> Bus
 async def read_participation(
     bus: StreamReader, attempts: Iterable[PhaseAttempt], now: ChainTime
 ) -> dict[Message, int]:
-    """Read the messages needed to score these attempts, with their timestamps in milliseconds. Raises BusError.
+    """Read the bus messages needed to score these attempts, with their timestamps in milliseconds. Raises BusError.
 
-    The bus may have dropped some messages of older attempts, which would make operators appear silent. Such attempts
-    are skipped and left to participation records, unless the chain shows who signed.
+    The bus may have dropped messages of older attempts, and operators would then wrongly appear silent. An older
+    attempt is therefore read only if its signers are known from its on-chain certificate. Other old attempts can be
+    scored only from participation records.
     """
     lost_until = await messages_lost_until(bus, now, RESPONSES)
     scorable = [

@@ -152,8 +152,9 @@ class EndedAttemptReader:
     """Attempts that ended before this time are skipped. The start time does not matter, as an attempt may last a week.
     """
     unreadable: Counter[tuple[OperatorSetId, Reason]] = field(default_factory=Counter)
-    """Counts of the attempts skipped for an unreadable operator table. Skipping keeps one faulty AVS from hiding the
-    others.
+    """Counts of the attempts that were skipped because their operator table could not be read.
+
+    Such attempts are skipped so that one faulty AVS does not prevent the others from being scored.
     """
 
     async def phases(self, workflow_ids: Collection[WorkflowId] | None) -> list[PhaseAttempt]:
@@ -167,8 +168,10 @@ class EndedAttemptReader:
         )
 
     async def _read_phase(self, events: LoggedAttempt) -> PhaseAttempt | None:
-        """Read one attempt. Return None if it ended too early, or timed out on a condition that may never have been
-        met.
+        """Read one ended attempt, or return None if the attempt does not count for scoring.
+
+        An attempt does not count if it completed before `since`. Neither does an attempt without a result whose phase
+        condition may never have been met.
         """
         completed, last = events.completed, events.last
         if completed is None or last is None:

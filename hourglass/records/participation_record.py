@@ -132,7 +132,7 @@ def _parse_line(line: bytes) -> tuple[Message, int]:
     if not isinstance(fields, dict) or fields.keys() != FIELDS:
         raise ValueError(f"expected the fields {', '.join(sorted(FIELDS))}")
     if type(fields["at"]) is not int or fields["at"] < 0:
-        raise ValueError("`at` is not a number of milliseconds")
+        raise ValueError("the `at` field is not a number of milliseconds")
     message = decode(b64decode(fields["message"], validate=True))
     check_subject(message, fields["subject"])
     stripped = strip_message(message)

@@ -44,7 +44,7 @@ class ReadPosition:
             block, at, encoded_keys = rest.split(":")
             raw = urlsafe_b64decode(encoded_keys)
             if len(raw) % KEY_BYTES:
-                raise ValueError("its end is missing")
+                raise ValueError("the cursor is truncated")
             keys = frozenset(raw[start : start + KEY_BYTES] for start in range(0, len(raw), KEY_BYTES))
             return cls(int(block), int(at), keys)
         except ValueError as error:
@@ -58,5 +58,8 @@ def cursor_key(value: object) -> bytes:
 
 
 def with_cursor(rows: Sequence[dict[str, Any]], position: ReadPosition) -> list[dict[str, Any]]:
-    """Add a `cursor` field to each row. Only the last row gets a value, so a reader that has it has seen all rows."""
+    """Add a `cursor` field to each row.
+
+    Only the last row's field has a value, so a program that stops reading early never gets a cursor that skips rows.
+    """
     return [row | {"cursor": str(position) if row is rows[-1] else ""} for row in rows]

@@ -29,7 +29,7 @@ from messages.types import Attestation, Observation, PhaseRequest, Proposal, Ref
 from messages.wire import Message, encode
 
 BYZANTINE_DIVISOR = 3
-"""Up to 1 in this many parts of the stake (one third) is assumed to be Byzantine."""
+"""Scoring assumes that at most 1/3 of the stake is Byzantine. This constant is the divisor."""
 
 
 class ParticipationOutcome(Enum):
@@ -154,10 +154,10 @@ class JudgedAttempt:
 
 
 def judge_all(attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entropy) -> list[JudgedAttempt]:
-    """Classify participation in each attempt. The attempts must be in the order in which they ended.
+    """Classify the operators' participation in each attempt. The attempts must be in the order in which they ended.
 
-    Once an operator has signed a phase speculatively, it is known to be capable of that, and its later silence in
-    speculative attempts at that phase counts against it.
+    The order matters for speculative attempts. An operator's silence in such an attempt counts against it only after
+    the operator has signed that phase speculatively at least once.
     """
     messages_by_attempt = group_by_attempt(messages)
     speculative_signers: dict[tuple[OperatorSetId, PhaseDefinition], set[Address]] = defaultdict(set)
@@ -254,9 +254,10 @@ def _is_relevant(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, b
 def _discarded_responses(
     attempt: PhaseAttempt, answers: Iterable[Attestation | Observation]
 ) -> set[Attestation | Observation]:
-    """Return the speculative responses made for inputs that did not materialize.
+    """Return the speculative responses that were computed from different inputs than the attempt finally had.
 
-    They do not count as responses, and they prevent the operator from signing another result speculatively.
+    These responses do not count as participation. An operator that sent one could not sign again in the same
+    speculative round.
     """
     if not attempt.is_certified_speculatively:
         return set()
@@ -361,9 +362,9 @@ class _ParticipationClassifier:
     def _classify_missing(self, answer: Answer) -> ParticipationOutcome:
         """Classify an operator that has no valid response.
 
-        Anyone can publish a request, so only other operators' signed responses prove that one was sent. Without a
-        readable certificate, more than a third of the stake must have responded, because Byzantine operators could
-        respond unprompted.
+        The outcome is UNKNOWN unless there is proof that operators received a request. The request itself is not proof,
+        because anyone can publish one. An on-chain certificate is proof. So are signed responses from more than a third
+        of the stake, which is more than Byzantine operators could send on their own.
         """
         certified, table = self.attempt.certified, self.attempt.table
         is_listed = certified is not None and certified.signers is not None

@@ -22,7 +22,7 @@ from hourglass.workflow.series import MAX_TICKS, TickValue
 Snapshot = Mapping[str, Any]
 """One phase attempt as reported by one aggregator."""
 FIRST_SIGNATURE, LAST_SIGNATURE = "first attestation", "last attestation"
-"""Steps in a snapshot's `journey`."""
+"""Names of the steps in a snapshot's `journey` field that mark the first and the last signature."""
 
 
 def snapshots_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:
@@ -37,15 +37,20 @@ def snapshots_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[S
 
 
 def by_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
-    """Pick the most informative snapshot per phase: the latest attempt, preferring certified snapshots, then the last
-    given.
+    """Return the most informative snapshot of each phase.
+
+    The latest attempt is preferred, and then a snapshot with a certified result. Among equal snapshots, the last one
+    wins.
     """
     ordered = sorted(snapshots, key=lambda snapshot: (snapshot["attempt"], snapshot.get("unmined", False)))
     return {snapshot["phase"]: snapshot for snapshot in ordered}
 
 
 def describe_progress(snapshot: Snapshot) -> str:
-    """Describe progress that is not on-chain yet, as a phrase that follows "it is". Empty if there is none."""
+    """Describe the aggregator's progress that is not on-chain yet, or return an empty string if there is none.
+
+    The text is a phrase that completes the sentence "it is ...".
+    """
     # Aggregators of earlier releases do not report these fields.
     if snapshot.get("unmined"):
         return "certified, not mined yet"

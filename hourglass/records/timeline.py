@@ -274,7 +274,10 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
 
 
 def deduplicate(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
-    """Drop repeated entries. A failing operator gets the request again every two seconds, and fails the same way."""
+    """Drop repeated timeline entries.
+
+    Repeats are common, because aggregators resend a request to a failing operator, which then reports the same error.
+    """
     first: dict[TimelineEntry, TimelineEntry] = {}
     for entry in sorted(entries, key=lambda entry: entry.at or 0.0):
         first.setdefault(replace(entry, at=None), entry)
@@ -309,8 +312,10 @@ def _precedes_attempt_start(entry: TimelineEntry, unstarted: Container[AttemptKe
 
 
 def _is_before(entry: TimelineEntry, event: TimelineEntry) -> bool:
-    """Return True if the entry precedes the event in time. An end event of the same phase counts from the end of its
-    second.
+    """Return True if the entry happened before the chain event.
+
+    Block timestamps are whole seconds. If the event ends the entry's phase, an entry from the same second counts as
+    earlier.
     """
     assert entry.at is not None
     assert event.at is not None
@@ -350,7 +355,7 @@ class _PositionedEntry:
     at: float | None
 
     def is_before(self, position: ReadPosition) -> bool:
-        """Return True if the entry lies before the cursor's block or time, where nothing can change any more."""
+        """Return True if the entry is older than the cursor's block or time, and has therefore been read already."""
         if self.entry.source in (Source.CHAIN, Source.AGGREGATOR):
             return self.block is not None and self.block < position.block
         return self.at is not None and self.at < position.at

@@ -26,7 +26,7 @@ from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
 ENDPOINT_LAG_CODES = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
 """Refusal codes that mean the operator's RPC endpoint does not show the execution or task yet."""
 EXCESS_SIGNATURE_CODES = frozenset({Reason.CONFLICTING.code, Reason.FLOODING.code})
-"""Problem codes for operators that signed too much, but whose signature still counts."""
+"""Problem codes for operators that signed more than they should have, such as two results. Their stake still counts."""
 SIGNATURE_PROBLEM_CODES = EXCESS_SIGNATURE_CODES | {Reason.OUTVOTED.code, Reason.INVALID_SIGNATURE.code}
 """Problem codes that describe a signature. Any other problem was reported before the operator signed."""
 NON_BLOCKING_CODES = frozenset(
@@ -301,8 +301,10 @@ def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> i
 
 
 def with_ticks(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
-    """Add tick verdicts to an attempt's verdict. The ticks supply the cause unless the series itself is or was being
-    signed.
+    """Return the attempt's verdict with the verdicts of its ticks added.
+
+    The ticks normally determine the attempt's cause. The attempt keeps its own cause once operators have moved on to
+    signing the whole series.
     """
     attempt = verdict.attempt
     schedule = attempt.schedule

@@ -34,8 +34,10 @@ class RecordedAttempt:
 
     events: AttemptEvents[RecordedEvent]
     terms: AttemptContext
-    """The attempt's parameters. `terms.me` is the submitter if it is allowlisted, else the first allowlisted
-    aggregator.
+    """The attempt's parameters.
+
+    `terms.me` is the aggregator that the replay acts as: the result's submitter if it is allowlisted, or else the first
+    allowlisted aggregator.
     """
     messages: tuple[RecordedMessage, ...]
     """The attempt's bus messages, oldest first."""

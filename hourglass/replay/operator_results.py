@@ -94,7 +94,8 @@ async def recompute_result(
 def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[DecidedSlot]:
     """Return the recorded ticks whose certificates are valid, in order.
 
-    A stream's result holds only its latest value, and an open phase has none, so the chain cannot confirm their ticks.
+    The certificates are needed if the chain does not list the ticks. A stream's result holds only its latest value, and
+    an open phase has no result yet.
     """
     terms = attempt.terms
     scope = scope_of(terms.slot, _reconstruct_chain_state(attempt, tools.workflow, terms.started_at))
@@ -134,7 +135,7 @@ async def _run_duty(
     io = ReplayIO(identity, evidence, attempt.ended_at or terms.started.deadline, tools)
     await Duty(identity, io, slot).handle(message)
     if io.result is None:
-        raise AssertionError("a new duty must either produce a result or refuse")
+        raise AssertionError("the replayed duty ended without a result or a refusal")
     return io.result
 
 
@@ -163,8 +164,9 @@ class ReplayIO:
         return self.evidence
 
     async def check_cause(self, origin: Origin) -> None:
-        """Accept the execution's cause. A quorum has verified it, and recordings do not include other contracts'
-        events.
+        """Skip the check of what started the execution.
+
+        Operators made that check in the original run, and a recording lacks the events that are needed to repeat it.
         """
 
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
@@ -223,9 +225,10 @@ class ReplayIO:
 
 
 def _decided_at(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
-    """Return a chain time at which an operator could have signed.
+    """Return a chain time at which an operator could have signed the result.
 
-    This is the last second of a tick, the start of a phase without observations, or else the end of the attempt.
+    For a tick, this is the last second of its signing window. For a phase without observations, it is the start of the
+    attempt. For other phases, it is the end of the attempt.
     """
     terms = attempt.terms
     if tick:

@@ -30,10 +30,10 @@ class PastChain:
     async def add_chain_context(
         self, code: Invocation, ended_at: ChainTime, me: Identity, handlers: Handlers
     ) -> Invocation:
-        """Return `code` with the data that the phase waited for and the block at which its handler reads the chain.
+        """Return a copy of `code` that has the chain context of the original run.
 
-        The recording has timestamps but no block numbers, so the blocks are looked up. Raises `ChainError` or
-        `HandlerError`.
+        The context consists of the data that the phase waited for, and the block at which the handler reads the chain.
+        A recording has only timestamps, so block numbers are looked up. Raises `ChainError` or `HandlerError`.
         """
         evidence, phase = code.snapshot, code.snapshot.phase
         began, ended = await self._block_at(evidence.view.started_at), await self._block_at(ended_at)

@@ -156,7 +156,7 @@ TABLE = Shape(
     ).unpack(value),
     {"oneOf": [BN254_TABLE, ECDSA_TABLE]},
 )
-"""A BN254 table has four fields; an ECDSA table has a fifth, its verifier's domain separator."""
+"""The encoding of an operator table. A BN254 table has four fields, and an ECDSA table adds the domain separator."""
 
 # ── Events ────────────────────────────────────────────────────────────────────────────────────────────
 

@@ -42,7 +42,10 @@ MAX_VALUES = 8 * 1024 * 1024
 """Maximum total number of list and map entries. Otherwise a file of a few kilobytes could use gigabytes of memory."""
 MAX_AGGREGATORS = 1_024
 MAX_EVENTS = 4 * MAX_PHASES * MAX_ATTEMPTS
-"""Each attempt has at most four events: its start, its trigger, its end and a follow-up such as a fallback."""
+"""Maximum number of events in a recording.
+
+The limit allows four events per attempt: its start, its trigger, its end and a follow-up such as a fallback.
+"""
 
 MESSAGE_AT = integer(2**32 * 1_000 - 1)
 """A message time in milliseconds, limited to the largest block timestamp so that floats represent it accurately."""

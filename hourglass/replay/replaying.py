@@ -60,7 +60,10 @@ GAP_EXPLANATIONS = {
         "not in the recording"
     ),
 }
-"""Explanations for refusals that may be caused by gaps in the recording, given that a quorum did sign the result."""
+"""Explanations to show if the replayed agent refuses to sign a result that a quorum did sign.
+
+These refusals can mean that the recording is incomplete, and not that the result was wrong.
+"""
 NO_MESSAGES = (
     "The recording has no messages for this attempt. The bus keeps messages for one day, and loses them if it is "
     "wiped."

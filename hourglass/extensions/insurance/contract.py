@@ -62,9 +62,10 @@ class EvmCover(DeployedContract):
 
     @classmethod
     async def find(cls, chain: EvmChain, named: Address | None = None) -> "EvmCover":
-        """Return a client for the contract at `named`, or at the address that `hourglass deploy execution-cover` uses.
+        """Return a client for the insurance contract at the address `named`.
 
-        Raises `ConfigError(CONTRACT_MISSING)` if the address has no code.
+        By default, the address is the one at which `hourglass deploy execution-cover` deploys the contract. Raises
+        `ConfigError(CONTRACT_MISSING)` if the address has no code.
         """
         address = named or address_of_creation(creation_code(chain))
         if not await chain.has_code(address):

@@ -24,7 +24,7 @@ Vector = Mapping[Labels, float]
 RETENTION_S = 3_600
 """How long counter increases are retained. It equals the longest window of any rule."""
 RESOLUTION_S = 30
-"""Increases within this interval are merged, so that memory use does not grow with the evaluation frequency."""
+"""Counter increases within this many seconds are stored as one entry, which bounds memory use."""
 
 
 @dataclass(slots=True)

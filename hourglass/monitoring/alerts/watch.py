@@ -32,7 +32,7 @@ RPC_BACKED_ALERTS = (
     "HourglassChainLags",
     "HourglassEventsLag",
 )
-"""Alerts whose inputs cost requests to the RPC endpoint."""
+"""The alerts whose metrics can only be refreshed with requests to the RPC endpoint."""
 
 log = structlog.get_logger(__name__)
 
@@ -76,7 +76,10 @@ def enabled_rules(config: AlertsConfig) -> Iterable[Rule]:
 
 
 def check_reuse_factor(config: AlertsConfig) -> float:
-    """Return the `reuse` argument for `Readiness.failures`. Alerts that are set to fire sooner get fresher values."""
+    """Return the factor that scales how long alert evaluation reuses a successful readiness check.
+
+    The factor is 1 by default. It is smaller if `config` shortens the delay of an alert that depends on such a check.
+    """
     configured = {rule.name: rule.after_s for rule in enabled_rules(config)}
     costly = (rule for rule in RULES if rule.name in RPC_BACKED_ALERTS and rule.name in configured)
     return min([1.0, *(configured[rule.name] / rule.after_s for rule in costly if rule.after_s)])

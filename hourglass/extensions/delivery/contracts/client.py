@@ -91,9 +91,10 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         return initiator == workflow.creator or await self.is_sponsored_starter(workflow.creator, initiator)
 
     async def is_open_to_third_parties(self, consumer: Address) -> bool:
-        """Return True if third parties can deliver results of their own executions to this consumer.
+        """Return True if third parties can deliver the results of their own executions to this consumer.
 
-        This is the case for a Chainlink CRE consumer behind an older `Deliveries` contract, whatever aggregators do.
+        This applies to a Chainlink CRE consumer that uses an older `Deliveries` contract, because neither contract
+        checks who started the execution. Aggregators skip such results, but anyone else can call `deliver`.
         """
         return not self.protects_cre_consumers and await is_cre_receiver(self.chain, consumer)
 
@@ -188,7 +189,10 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     async def _check_cre_initiator(
         self, arguments: DeliveryArguments, delivery_call: DeliverResult
     ) -> DeliverResult | DeliveryRefusal:
-        """Reject a third party's result for a Chainlink CRE consumer, because an older contract does not."""
+        """Reject the delivery if the consumer is a Chainlink CRE receiver and a third party started the execution.
+
+        The aggregator makes this check because older `Deliveries` contracts do not.
+        """
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
             return DeliveryRefusal(

@@ -103,7 +103,7 @@ class DeliveryRefusal:
     reason: Reason = field(default=Reason.CONSUMER_FAILED, compare=False)
     """The reason code. It differs from `CONSUMER_FAILED` if the consumer did not cause the failure."""
     is_checked_on_chain: bool = field(default=True, compare=False)
-    """False if only this node rejects the delivery, so that a third party could still deliver the result."""
+    """True if the contracts also reject the delivery. If False, a third party could still deliver the result."""
 
 
 class Deliveries(Protocol):

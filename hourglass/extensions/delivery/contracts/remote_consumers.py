@@ -63,7 +63,10 @@ async def set_remote_consumers(
 
 
 def _with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
-    """Apply the default for `confirmations`: finality, except on a local chain, which may mine only on demand."""
+    """Fill in the default for a consumer's `confirmations`, which is to wait for finality.
+
+    Local chains do not wait for finality, because they may mine blocks only on demand.
+    """
     if consumer.confirmations is not None:
         return consumer
     return replace(consumer, confirmations=0 if source_chain == LOCAL_CHAIN else UNTIL_FINALIZED)

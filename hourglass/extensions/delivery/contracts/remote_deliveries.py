@@ -92,10 +92,10 @@ class EvmRemoteDeliveries(DeployedContract):
         number: int,
         named: ConsumerRegistration | None = None,
     ) -> bool:
-        """Return True if the result was delivered. With `named`, also require that this consumer cannot receive it
-        again.
+        """Return True if the phase's result in the execution with this number was delivered.
 
-        A single RPC request covers 256 executions.
+        `named` is the current consumer's registration. If it is given, a delivery does not count while that consumer
+        can still receive the result. One RPC request fetches the state of 256 executions.
         """
         word, bit = divmod(number, WORD_BITS)
         function = "deliveredAmong" if named is None else "deliveredAmongFor"

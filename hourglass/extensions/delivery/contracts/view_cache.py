@@ -7,7 +7,10 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.loop_time import loop_time
 
 CACHE_TTL_S = 2.0
-"""Cache lifetime in seconds. If a result is delivered within that time, simulation rejects a second delivery."""
+"""Cache lifetime in seconds.
+
+A stale value cannot cause a duplicate delivery, because every delivery is simulated before it is sent.
+"""
 MAX_ENTRIES = 1_024
 
 

@@ -50,7 +50,10 @@ SPONSORSHIP_RETRY_S = 60.0
 MEMPOOL_POLLS, MEMPOOL_POLL_INTERVAL_S = 12, 0.25
 """Number and interval (seconds) of simulations while waiting for a result to reach the endpoint's mempool."""
 INITIAL_BACKFILL = Span(1_000, 1_000)
-"""History to backfill before the first delivery. Most deliveries that are pending at startup are recent."""
+"""The amount of chain history to backfill at startup before the first delivery is sent.
+
+Most deliveries that are pending at startup belong to recent results.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -90,7 +93,10 @@ class DeliveryWork(Work[PendingDelivery]):
     _simulation_order: dict[PendingDelivery, tuple[asyncio.Event | None, asyncio.Event]] = field(
         default_factory=dict
     )
-    """For each in-flight delivery, the "simulated" events of the preceding delivery and of the delivery itself."""
+    """For each in-flight delivery, two `asyncio.Event` objects that keep simulations in order.
+
+    The first is set when the preceding delivery has been simulated, and the second when this delivery has.
+    """
     _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a result may need data that events do not provide and that must be read from the contracts."""
 
@@ -277,7 +283,11 @@ class DeliveryWork(Work[PendingDelivery]):
     def _reject_if_stale(
         self, delivery: PendingDelivery, prepared: DeliverResult | DeliveryRefusal
     ) -> DeliverResult | DeliveryRefusal:
-        """Reject a stale result on behalf of a consumer that cannot detect it, and warn once about that consumer."""
+        """Reject the delivery if the consumer already has the result of a later execution.
+
+        The aggregator makes this check for consumers that cannot make it themselves, and logs one warning about each
+        such consumer.
+        """
         if delivery.workflow_phase not in self._unprotected:
             self._unprotected.add(delivery.workflow_phase)
             consumer = self.pending.consumer_of(*delivery.workflow_phase)

@@ -62,8 +62,10 @@ class SponsorshipCache:
         return start is not None and not self._is_sponsored.get(start, True)
 
     def record_delivery(self, start: WorkflowInitiator | None, place: WorkflowPhase) -> None:
-        """Handle a successful delivery. If it was a third party's, forget the cached sponsorship, which may have
-        changed.
+        """Record a successful delivery.
+
+        If the execution was unsponsored, the cached sponsorship of its initiator is dropped, because the creator may
+        have authorized that initiator since. The count of reverted deliveries is reset too.
         """
         if start is not None and self.is_unsponsored(start):
             del self._is_sponsored[start]
@@ -115,7 +117,9 @@ class PendingDelivery:
 class _Started:
     workflow_id: WorkflowId
     number: int
-    """Execution number relative to the first followed block: 1 is the first from that block on, 0 the last before it.
+    """The execution's number, relative to the block at which the node began to follow events.
+
+    The first execution from that block on has the number 1, and the last execution before that block has the number 0.
     """
     block: BlockNumber
     initiator: Address | None = None
@@ -158,7 +162,9 @@ class PendingDeliveries:
     """The known history of each phase's consumers, oldest first."""
     _undecided: dict[ResultKey, _Completed] = field(default_factory=dict)
     _delivered: dict[ResultKey, BlockNumber] = field(default_factory=dict)
-    """`Delivered` events whose result has not been seen yet or has not been classified yet."""
+    """`Delivered` events that cannot be matched to a pending delivery yet, because the result is still unknown or
+    unclassified.
+    """
     _last_processed: dict[tuple[Address, WorkflowId], int] = field(default_factory=dict)
     """The number of the latest execution whose result each consumer acted on."""
     _pruned_through: BlockNumber = BlockNumber(-1)

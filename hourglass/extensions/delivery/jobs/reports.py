@@ -45,7 +45,7 @@ from messages.types import ReportRequest
 
 PENDING_STATES = (WorkState.DUE, WorkState.FAILING)
 FINALITY_POLL_S = 12.0
-"""One Ethereum slot. Finality advances once per epoch of 32 slots."""
+"""Seconds between polls for the finalized block. The value is the length of one Ethereum slot."""
 CHECKS_UNTIL_FINAL = 2
 """Number of checks after which a delivery that is still on the destination chain is treated as safe from reorgs."""
 
@@ -66,7 +66,11 @@ class CrossChainDeliveries:
         return self.remote.address
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
-        """Return no events. Consumers come from `Reports` events, and delivery status from destination-chain views."""
+        """Return no events.
+
+        This job learns about consumers from `Reports` events, and reads the delivery status from the destination
+        chain's contract.
+        """
         return ()
 
     async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
@@ -196,7 +200,11 @@ class ReportWork(DeliveryWork):
             super().add(event)
 
     def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
-        """Apply backfilled events. They do not show past cross-chain deliveries, which are checked before sending."""
+        """Apply backfilled events of the source chain.
+
+        These events do not show which results the destination chain already has, so the job checks that before each
+        delivery.
+        """
         events = tuple(event for event in map(self._convert_event, earlier.events) if event is not None)
         super().add_earlier(replace(earlier, events=events))
 

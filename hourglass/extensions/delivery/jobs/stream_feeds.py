@@ -49,7 +49,10 @@ class TrackedFeed:
     certified_at: float
     progress: RetryState
     is_due: bool = False
-    """Stays True until the feed is read, so that a fluctuating price cannot keep postponing failover."""
+    """True from the moment that an update is needed until the feed is read again.
+
+    The flag stays set if the value moves back, so that a fluctuating price cannot keep restarting the failover timer.
+    """
     consumer: Consumer | None = None
     on_chain_answer: TimedPrice | None = None
     """The value last read from the feed, or None if this node does not update the feed for this stream."""

@@ -62,7 +62,10 @@ U = TypeVar("U")
 log = Logger()
 
 GAS_HEADROOM_PERCENT = 130
-"""Headroom, in percent, for the estimated gas (the reimbursement uses extra gas) and for the latest base fee."""
+"""Safety margin, in percent, that is applied to the gas estimate and to the latest base fee of a scheduled start.
+
+The gas needs a margin because paying the reimbursement uses extra gas.
+"""
 TABLE_CHECK_INTERVAL_S = 60.0
 """Minimum interval between checks that a scheduled workflow's operator tables are still valid."""
 
@@ -130,7 +133,10 @@ class EvmSchedules(LogBasedSchedules):
         return *watched, *found[MAX_WATCHED:]
 
     async def at_least(self, schedule: Address) -> int | None:
-        """Return an event schedule's immutable minimum event value, or None for a first-release schedule."""
+        """Return the minimum value that an event must carry to trigger the schedule.
+
+        Returns None for a schedule from the contract's first release, which has no minimum.
+        """
         if schedule not in self._minimum_values:
             try:
                 (self._minimum_values[schedule],) = await self.chain.view(
@@ -336,7 +342,9 @@ class EvmSchedules(LogBasedSchedules):
         return found[-count:]
 
     async def _is_creation(self, first: ChainLog) -> bool:
-        """Return True if this is the `LimitsSet` log from the schedule's creation, so that no earlier log exists."""
+        """Return True if this `LimitsSet` log was emitted when the schedule was created. A schedule has no earlier
+        logs.
+        """
         if first.topics[0] != _timed_schedule_contract().topic("LimitsSet"):
             return False
         created = _factory_contract().topic("ScheduleCreated")

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 CACHE_TTL_S = 300.0
 """Maximum cache lifetime. Lists are re-read at least this often, because an RPC endpoint may omit a log."""
 CACHE_HOLDOFF_S = 60.0
-"""Time after a log during which nothing is cached, because the next request may go to an endpoint that lags."""
+"""Seconds after a schedule's creation during which the schedule lists are not cached.
+
+During this time, a lagging RPC endpoint could return a list without the new schedule.
+"""
 
 
 @dataclass(slots=True)

@@ -22,7 +22,11 @@ def decode_start_revert(data: bytes) -> NotStarted:
 
 
 def format_unpaid_starts(count: int) -> str:
-    """Format, in the style of a contract error, the number of starts that a first-release schedule has not paid for."""
+    """Return an error text that states how many starts a schedule has not reimbursed.
+
+    The text has the format of a contract error. Only schedules from the contract's first release can have unpaid
+    starts.
+    """
     return f"StartsUnpaid({count})"
 
 

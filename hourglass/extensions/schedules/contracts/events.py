@@ -58,7 +58,9 @@ class LogBasedSchedules(ABC):
     _results: BoundedCache[tuple[bytes, ...], tuple[bytes, ...]] = field(
         default_factory=lambda: BoundedCache(MAX_RESULTS), init=False
     )
-    """Maps a result log's emitter and topics to the topics extended with its workflow and phase."""
+    """A cache of each result log's topics, with the result's workflow and phase appended. The key is the emitter and
+    topics.
+    """
 
     @abstractmethod
     async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
@@ -66,7 +68,10 @@ class LogBasedSchedules(ABC):
 
     @abstractmethod
     async def at_least(self, schedule: Address) -> int | None:
-        """Return an event schedule's minimum event value, or None for a first-release schedule."""
+        """Return the minimum value that an event must carry to trigger the schedule.
+
+        Returns None for a schedule from the contract's first release, which has no minimum.
+        """
 
     async def aggregators(self) -> tuple[Address, ...]:
         """Return the aggregators on the state machine's allowlist."""

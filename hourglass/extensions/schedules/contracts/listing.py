@@ -22,7 +22,10 @@ MAX_TRACKED = 1_000
 MAX_FAILED_REQUESTS = 50
 """Maximum number of state requests per poll that may fail, for example by exceeding the endpoint's gas limit."""
 MAX_REGISTRATION_CHECKS = 50
-"""Maximum number of workflow registration checks per poll. Known creators go first, then unchecked workflows."""
+"""Maximum number of requests per poll that check whether a schedule's workflow is registered.
+
+Workflows of known creators are checked first, followed by workflows that have never been checked.
+"""
 NEGATIVE_CACHE_SIZE = 10_000
 """Size of the caches of unregistered workflows and unreadable schedules."""
 RETRY_AFTER_POLLS = 100
@@ -130,8 +133,11 @@ class ScheduleList:
 
 
 def serving_priority(overview: Overview) -> tuple[bool, bool, int]:
-    """Sort key for serving schedules: those owned by the workflow's creator, then those that can pay, then by
-    deposit."""
+    """Return the sort key that determines which schedules an aggregator serves first.
+
+    Schedules owned by their workflow's creator come first, then schedules that can pay for a start. Ties are ordered by
+    deposit.
+    """
     return (
         not overview.is_creator_owned,
         not (overview.can_pay and overview.is_registered),
@@ -140,9 +146,9 @@ def serving_priority(overview: Overview) -> tuple[bool, bool, int]:
 
 
 def may_succeed_with_smaller_batch(error: ChainError) -> bool:
-    """Return True if the read may succeed with fewer schedules.
+    """Return True if a failed read of several schedules may succeed with fewer schedules.
 
-    A schedule's terms are untrusted input: they can be very large, and a name may not even be valid text.
+    Anyone can create a schedule, and a single schedule with oversized or undecodable terms makes the whole read fail.
     """
     return isinstance(error, RevertedError) or error.reason in (
         Reason.ENDPOINT_REFUSED,

@@ -147,7 +147,11 @@ class ContractLists(DeployedContract):
         return True
 
     async def _read_timed(self) -> None:
-        """Read the time-based schedules, to tell them apart from event schedules, which log the same creation event."""
+        """Read the addresses of the time-based schedules.
+
+        Both schedule types log the same creation event, so this list is needed to tell which logs belong to event
+        schedules.
+        """
         count = await self.read_one("count")
         for _ in range(MAX_PAGES_PER_POLL):
             known = max(0, len(self._timed_addresses) - SETTLED_DEPTH)

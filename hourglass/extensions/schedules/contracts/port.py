@@ -132,7 +132,7 @@ class StartedExecution:
     schedule: Address
     execution_id: ExecutionId
     is_paid: bool = field(default=False, compare=False)
-    """True if a first-release schedule has reimbursed the start."""
+    """True if the schedule has reimbursed the start. Only schedules from the contract's first release report this."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,7 @@ class EventRestarts:
     _searched_to: BoundedCache[Occurrence, BlockNumber] = field(
         default_factory=lambda: BoundedCache(CACHE_SIZE)
     )
-    """The block at which the backward search for an early start continues."""
+    """The block at which to continue searching backwards for an execution that was started before its event."""
 
     async def prepare_restart(
         self, chain: Chain, occurrence: Occurrence, simulated: Simulate
@@ -121,15 +121,19 @@ def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog,
 async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
     """Return True if the execution's workflow has a stream phase.
 
-    Operators reject a stream that a third party started, because the schedule's daily limit did not apply to that
-    start.
+    This matters for restarts, because operators refuse to run a stream if a third party called the schedule to start
+    it.
     """
     workflow = await chain.workflow(execution.workflow_id)
     return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
 
 
 async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
-    """Return False if the owner cancelled the execution, or if it completed as its workflow intends."""
+    """Return True if the ended execution should be replaced by a new execution for the same event.
+
+    A failed execution is restarted, and a cancelled one is not. A completed execution is restarted if it started before
+    its event (`is_early`), or if a phase timed out and no phase has a result.
+    """
     if ended.status is not ExecutionStatus.COMPLETED:
         return ended.status is ExecutionStatus.FAILED
     if is_early:

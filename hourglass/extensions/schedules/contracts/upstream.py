@@ -1,5 +1,7 @@
-"""Applies the agents' authorization rule for `after` triggers, so that no deposit pays for a start they would
-reject."""
+"""Checks that agents would accept an execution that is triggered by another workflow's result (an `after` trigger).
+
+The check keeps a schedule from spending its deposit on an execution that agents would refuse.
+"""
 
 from hourglass.chain.authorization import Authorization
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence
@@ -10,9 +12,9 @@ from hourglass.workflow.identifiers import Address
 async def check_upstream(
     authorization: Authorization, creator: Address, occurrence: Occurrence
 ) -> NotStarted | None:
-    """Return a rejection if the occurrence is a result that a third party caused. Raises ChainError.
+    """Return a rejection if the occurrence was triggered by the result of an unauthorized third-party execution.
 
-    `creator` is the creator of the workflow that the schedule starts.
+    `creator` is the creator of the workflow that the schedule starts. Returns None otherwise. Raises ChainError.
     """
     event = occurrence.event
     upstream = None if event is None else await authorization.unauthorized_cause(creator, event)

@@ -1,4 +1,7 @@
-"""Polls for schedules' trigger events. Each schedule has its own task, so a flood delays no other schedule."""
+"""Polls for the events that trigger schedules.
+
+Each schedule has its own polling task, so a schedule with very many events does not delay the others.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable

@@ -27,7 +27,11 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
 MAX_UNPAID_STARTS = 5
-"""Maximum number of unpaid starts for a third party's first-release schedule, whose owner can withdraw the deposit."""
+"""Maximum number of starts that the aggregator sends for a third party's schedule before it is reimbursed.
+
+The limit applies to event schedules from the contract's first release. They pay only after a result, and the owner can
+withdraw the deposit before then.
+"""
 
 log = structlog.get_logger(__name__)
 

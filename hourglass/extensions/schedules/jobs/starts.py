@@ -53,7 +53,10 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Exe
 LIST_REFRESH_S = 30.0
 """Maximum interval between refreshes of the schedule lists."""
 LIST_REFRESH_POLLS = 30
-"""The list refresh interval in chain polls, which makes new schedules start quickly on a fast local network."""
+"""The interval between refreshes of the schedule lists, as a number of chain polls.
+
+A local network polls often, so new schedules are discovered quickly there.
+"""
 MIN_LIST_REFRESH_S = 1.0
 DUE_CHECK_INTERVAL_S = 1.0
 """Upper bound on the pause between checks for due occurrences. Occurrences have a resolution of one second."""
@@ -315,7 +318,10 @@ class StartWork(Work[DueStart]):
         return known is None or not known.is_creator_owned
 
     def _pays_late(self, schedule: Address) -> bool:
-        """Return True for a third party's first-release event schedule, which reimburses starts late or never."""
+        """Return True if the schedule may reimburse a start late or not at all.
+
+        This applies to event schedules that come from the contract's first release and are owned by a third party.
+        """
         overview = self.find_schedule(schedule)
         return (
             overview is not None
@@ -453,10 +459,10 @@ def _may_start(overview: Overview) -> bool:
 
 
 def _may_be_due(overview: Overview, now: int | None) -> bool:
-    """Return True if the schedule may have a due occurrence at `now` (None if the chain time is unknown).
+    """Return True if the schedule may have a due occurrence at the chain time `now`, which is None if unknown.
 
-    A creator's own schedule qualifies even without a deposit, so that the failed start tells the creator what is
-    missing.
+    A schedule owned by its workflow's creator qualifies even without a deposit. Its start then fails with an error that
+    shows the creator what is missing.
     """
     if (
         not is_active(overview)
