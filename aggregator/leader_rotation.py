@@ -64,7 +64,7 @@ INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S = 0.1, 5.0
 
 @dataclass(slots=True)
 class OperatorLoad:
-    """An estimate of how busy the operators are. All sessions share one instance and adapt their retry intervals to it."""
+    """An estimate of how busy the operators are. All sessions share it and adapt their retry intervals."""
 
     unanswered: set[int] = field(default_factory=set)
     """IDs of the sessions that have sent a request and received no response yet."""

@@ -57,7 +57,7 @@ class NonSignerProofs:
             self._absent[execution_id] = absent
 
     def absent_in(self, execution_id: ExecutionId) -> frozenset[Address]:
-        """Return the operators that missed the grace period for late signatures in an earlier phase of this execution."""
+        """Return the operators that missed the signing grace period in an earlier phase of this execution."""
         return self._absent.get(execution_id, frozenset())
 
     def record_proven(self, terms: AttemptContext, decision: Decision) -> None:

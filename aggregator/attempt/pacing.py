@@ -160,7 +160,7 @@ class SlotTimers:
         )
 
     def _justified_wait_s(self, missing: Set[Address]) -> float:
-        """Return how many seconds it is worth waiting for the missing signatures, given the gas that they would save."""
+        """Return the seconds worth waiting for the missing signatures, given the gas that they would save."""
         cost = self.proof_cost
         if cost is None:
             return GRACE_S if missing else MIN_GRACE_S

@@ -140,7 +140,7 @@ class PhaseSession:
     def absorb_chain_time(self, chain_time: ChainTime) -> bool:
         """Record a new chain time without running the state machine, and return True.
 
-        Return False instead if the new time affects a tick, round or deadline. The caller must then send
+        Return False instead if the new time may affect a tick, round or deadline. The caller must then send
         `ChainTimeAdvanced`.
         """
         terms = self.terms
@@ -470,7 +470,7 @@ class PhaseSession:
 
     @property
     def latest(self) -> ResponseCollector | None:
-        """The response collector of the whole phase. While ticks are still running, the collector of the latest tick."""
+        """The response collector of the whole phase, or of the latest tick while ticks are still running."""
         if not self.collections:
             return None
         return self.collections[WHOLE_PHASE if WHOLE_PHASE in self.collections else max(self.collections)]

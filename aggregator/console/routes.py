@@ -109,7 +109,7 @@ class Console:
         self._pages.data.changes.close()
 
     def guarded_data(self, handler: RequestHandler) -> RequestHandler:
-        """Wrap a status API handler so that it requires the console's authentication and handles one request at a time."""
+        """Wrap a status API handler so that it requires authentication and handles one request at a time."""
         return self.guarded(self._serialized(handler))
 
     def guarded(self, handler: RequestHandler) -> RequestHandler:

@@ -219,7 +219,7 @@ def _check_freshness(
 
 
 def _check_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
-    """Warn if the operator table expires too soon for a phase that starts shortly before the next table is published."""
+    """Report if the operator table would expire during a phase that starts just before the next table update."""
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:

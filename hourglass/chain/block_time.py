@@ -24,7 +24,7 @@ SAMPLE_BLOCKS = 1_000
 """Number of blocks between the two headers that `measure_block_s` compares."""
 MEDIAN_BLOCKS = 6
 MEAN_WINDOW_S, MIN_MEAN_WINDOW_S = 30, 4
-"""The preferred and minimum time spans over which the block time is averaged.
+"""The maximum and minimum time spans over which the block time is averaged.
 
 Block timestamps are whole seconds, so measuring a block time below one second takes several seconds of blocks.
 """

@@ -111,7 +111,7 @@ class Score:
 
     @property
     def is_measured(self) -> bool:
-        """True if every latency was measured from bus messages. False if any latency is only an estimated upper bound."""
+        """True if every latency was measured from bus messages. False if any latency is only an upper bound."""
         return all(latency.is_measured for latency in self.latencies)
 
     def latency_ms(self, percent: int) -> int | None:

@@ -26,8 +26,8 @@ def operator(number: int) -> Operator:
     ("operators", "why"),
     [
         ((), "at least one operator"),
-        ((FIRST, replace(SECOND, address=FIRST.address)), "an operator is in the table twice"),
-        ((FIRST, replace(SECOND, pubkey_g1=FIRST.pubkey_g1)), "a key is in the table twice"),
+        ((FIRST, replace(SECOND, address=FIRST.address)), "lists the same operator twice"),
+        ((FIRST, replace(SECOND, pubkey_g1=FIRST.pubkey_g1)), "have the same key"),
         ((FIRST, replace(SECOND, weights=(StakeWeight(1), StakeWeight(2)))), "same number of weights"),
     ],
 )
