@@ -1,7 +1,7 @@
 """Verifies the cause of an execution: that its event happened, and that the workflow's creator authorized it.
 
-The state machine accepts an execution from anybody, with any payload. It cannot see events, so these checks are the
-only thing between an invented event and a signature.
+The state machine contract lets anybody start an execution with any payload, and cannot read event logs. Only these
+checks stop an operator from signing a result for an event that never happened.
 """
 
 from dataclasses import dataclass, field
@@ -34,8 +34,8 @@ class _VerifiedCause:
     """The cached result of successfully verifying an execution's cause."""
 
     head: tuple[BlockNumber, ChainTime] | None
-    """The block at which the cause was verified. None if no later block can invalidate the cause, because the execution
-    ID commits to it.
+    """The block at which the cause was verified. None if the result stays valid at every later block, which is the case
+    when the execution ID commits to the cause.
     """
     payload: bytes | None = None
     """The payload with the full event data, if the on-chain payload contains only the hash of that data."""
@@ -43,7 +43,10 @@ class _VerifiedCause:
 
 @dataclass(slots=True)
 class CauseChecks:
-    """Verifies execution causes. Results are cached per block: a reorg or the creator can invalidate a cause."""
+    """Verifies that an execution's starting event happened and that the execution is authorized.
+
+    Results are cached per block, because a reorg or an action by the workflow's creator can invalidate them.
+    """
 
     chain: Chain
     authorization: Authorization
@@ -57,7 +60,10 @@ class CauseChecks:
         self._events = StartingEventChecks(self.chain)
 
     async def check(self, origin: Origin) -> bytes | Rejection | None:
-        """Implement `PipelineIO.check_cause`. Raises ChainError."""
+        """Verify the event and the account that started the execution. Raises ChainError.
+
+        This method implements `PipelineIO.check_cause`.
+        """
         if origin.kind is ContractKind.TASK:
             if origin.payload is None or decode_event_payload(origin.payload) is None:
                 return None

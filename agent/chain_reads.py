@@ -23,16 +23,20 @@ MAX_READS = 100
 MAX_BYTES = 1_048_576
 """Maximum total number of bytes that one handler call may read."""
 MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
-"""An event query may span up to either limit. Age is measured by block timestamps, so all operators agree."""
+"""Limits on how far back an event query may reach, in blocks and in seconds. A query must stay within at least one of
+them. Seconds are measured by block timestamps, so all operators get the same result.
+"""
 MAX_CONCURRENT_READS = 8
 """Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""
 RETRY_INTERVAL_S = 0.5
 RETRY_TIMEOUT_S = 12.0
-"""How long to retry an endpoint that is unreachable, or that rejects a read although it has the block. One URL may be a
-load balancer in front of several nodes, some of which lag.
+"""How long to retry a read when the RPC endpoint is unreachable, or rejects the read although it has the block. A retry
+can succeed because the URL may be a load balancer whose nodes are not all in sync.
 """
 STATE_RETENTION_BLOCKS = 100
-"""If an endpoint rejects a read at a block older than this, its state is assumed pruned. Most nodes keep 128 blocks."""
+"""Age, in blocks, beyond which a rejected read is taken to mean that the endpoint has pruned the block's state. Most
+nodes keep the state of the latest 128 blocks.
+"""
 
 T = TypeVar("T")
 

@@ -77,9 +77,11 @@ class Identity:
     reports: Address | None = None
     """The `Reports` contract whose cross-chain reports the agent signs, if any."""
     confirmations: int = 0
-    """Confirmations required on the block that started a phase attempt, and on any event that its condition waits for.
-    A reorg can remove the event, or pin the same slot to another operator table or other inputs, and a signature cannot
-    be revoked.
+    """Number of confirmations that the agent waits for before it signs. They apply to the block that started a phase
+    attempt, and to any event that the phase's condition waits for.
+
+    A signature cannot be revoked, but a reorg can remove the event, or restart the attempt with a different operator
+    table or different inputs.
     """
     deliveries: Address | None = None
     """The `Deliveries` contract, if configured. Required for phases that wait for a delivery to a consumer contract."""
@@ -116,7 +118,9 @@ class ChainSnapshot:
     table: AnyTable
     phase: PhaseDefinition
     payload: bytes | None = None
-    """The payload with the full event data. Replaces the request's payload if that contains only the data's hash."""
+    """The execution's payload with the full event data. It is used when the request's payload contains only a hash of
+    the event data.
+    """
     open_for_s: float = 0.0
     """Seconds since this node first saw the slot open, measured by the local clock."""
     clock: float = 0.0
@@ -124,10 +128,13 @@ class ChainSnapshot:
     execution_start: ChainTime | None = None
     """The execution's start time. Set only for speculative execution, where `view` is a simulated state."""
     builds_on: tuple[tuple[PhaseIndex, PhaseView], ...] = ()
-    """The completed phases that a speculative phase builds on, whether completed in the simulation or on-chain."""
+    """The completed phases whose results a speculative phase uses. Each was completed either on-chain or only in the
+    simulation.
+    """
     speculation_since: ChainTime | None = None
-    """The earliest time at which this started attempt may have been signed speculatively. Read only for an operator
-    that has committed to the judge."""
+    """The earliest time at which operators could have signed this attempt speculatively, before it started on-chain. It
+    is read only if the `committed_to_judge` setting is enabled.
+    """
 
     @property
     def is_speculative(self) -> bool:
@@ -155,7 +162,7 @@ class ReportSnapshot:
 
     table: AnyTable
     signable: Mapping[bytes, bytes]
-    """The bytes to sign, by report id: one entry for each permitted expiry."""
+    """The bytes to sign, keyed by report ID. There is one entry for each expiry time that the report may have."""
     execution_id: ExecutionId
     payload: bytes
     head: tuple[BlockNumber, ChainTime]
@@ -235,17 +242,20 @@ def check_request(request: PhaseRequest, snapshot: ChainSnapshot, identity: Iden
 
 
 def speculative_round(request: PhaseRequest) -> Round:
-    """Return the round that a speculative request asks for. The request names it, so all operators use the same."""
+    """Return the round in which to sign a speculative request.
+
+    The round comes from the request, so that all operators sign in the same round.
+    """
     return FIRST_SPECULATIVE_ROUND if request.round is None else request.round
 
 
 def check_confirmations(
     slot: ObservationSlot | Slot, snapshot: ChainSnapshot, identity: Identity
 ) -> Rejection | None:
-    """Require `chain.confirmations` blocks on top of the attempt's start.
+    """Reject an attempt whose start block has fewer than `chain.confirmations` confirmations.
 
-    A speculative phase counts from the latest real start among the phases that it builds on. The mailbox does not
-    record a task's block, so a task counts as confirmed.
+    A speculative phase has not started yet, so the check uses the latest on-chain start among the phases that it builds
+    on. A TaskMailbox task always passes, because the mailbox does not record a task's block.
     """
     view = snapshot.view
     if slot.kind is ContractKind.TASK:
@@ -347,7 +357,10 @@ def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identi
 
 
 def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
-    """Reject a round that is too far in the future, by chain time or local time, whichever is further along."""
+    """Reject a proposal whose round is too far ahead of the current round.
+
+    The current round is computed from the elapsed chain time or the elapsed local time, whichever is greater.
+    """
     view = snapshot.view
     if snapshot.is_speculative:
         # Each aggregator has exactly one speculative round.

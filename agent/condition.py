@@ -55,7 +55,7 @@ class _ConditionInputs:
     condition: Condition
     facts: Facts
     approvals: dict[bytes, Address]
-    """The valid approvals among what `watch` returned, with their signers."""
+    """The valid approvals that the workflow's `watch` function returned, each with its signer."""
     value: bytes | None
     """The value that the condition compares, if there is exactly one."""
     found: FoundEvents
@@ -145,9 +145,9 @@ async def _select_event(
 ) -> ConditionMet | Rejection:
     """Select the event that satisfied the condition. All operators must select the same event, whenever they poll.
 
-    The selected event is the earliest awaited event since the attempt started. If the condition can also hold without
-    an event, as in any_of(event, time), the event counts only if the condition did not already hold in the preceding
-    block. Operators that polled at that block saw no event.
+    The selected event is the earliest awaited event since the attempt started. Some conditions, such as any_of(event,
+    time), can also hold without an event. If such a condition already held in the block before the event, no event is
+    selected, because operators that polled at that block saw none.
     """
     awaited = chain_events(inputs.condition)
     if not awaited:
@@ -181,8 +181,8 @@ async def _contract_accepts(
 ) -> bool:
     """Check a contract account's approval as of the latest confirmed block.
 
-    The attempt's first block cannot serve: approvals arrive after endpoints have pruned its state, and an account may
-    approve by a transaction.
+    The attempt's first block is not used, for two reasons. Endpoints may have pruned that block's state by the time an
+    approval arrives, and an account may give its approval in a later transaction.
     """
     block = await chain.block(BlockNumber(max(confirmed, 0)))
     if block is None:

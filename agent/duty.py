@@ -78,11 +78,12 @@ UNPUBLISHED_REASONS = frozenset({Reason.WRONG_CHAIN, Reason.WRONG_CONTRACT})
 """Reasons for which no refusal is published: the message was not addressed to this agent, so no aggregator is waiting.
 """
 LATE_REASONS = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
-"""Reasons that mean the phase is already over. The refusal is published once per attempt, and never for ticks, so that
-an operator returning from downtime is recorded as late rather than unresponsive.
+"""Reason codes that mean the phase has already ended. The agent publishes such a refusal once per attempt, and never
+for a tick. The refusal lets aggregators record an operator that was offline as late rather than unresponsive.
 """
 MAX_WAITING_AGGREGATORS = 64
-"""Maximum number of aggregators per duty that get a STILL_WORKING refusal when they resend. Real networks have fewer.
+"""Maximum number of aggregators that a duty tracks in order to answer their repeated requests with STILL_WORKING. Real
+networks have fewer aggregators than this.
 """
 MAX_RESENT_ROUNDS = 8
 """Number of most recent rounds whose attestations are resent for a repeated request. Older rounds are abandoned."""
@@ -162,7 +163,9 @@ class Duty:
     io: OperatorIO
     slot: ObservationSlot
     on_confirmed: Callable[["Duty"], None] = field(default=lambda _duty: None, repr=False)
-    """Called whenever the chain or the journal confirms the slot. Until then, the node does not keep the duty."""
+    """Callback invoked whenever the chain or the journal shows that the slot exists. The node retains a duty only after
+    this callback has run.
+    """
     _is_reading_journal: bool = False
     _has_read_journal: bool = False
     _verifying: list[AggregatorMessage] = field(default_factory=list)
@@ -171,7 +174,9 @@ class Duty:
     _is_working: bool = False
     _requesters: tuple[Address, ...] = ()
     _unmet_condition: Rejection | None = None
-    """The cached rejection for an unmet condition. Requests receive it until the next scheduled poll."""
+    """The rejection from the last evaluation of an unmet trigger condition. The duty returns it for all requests until
+    the condition is polled again.
+    """
     _suppress_late_refusal: bool = False
     _unsigned_result: HandlerResult | None = None
     """The handler's result, cached until it is signed, so that a signing failure such as a full disk does not rerun the
@@ -185,7 +190,8 @@ class Duty:
     _ticks: dict[Tick, CertifiedTick] = field(default_factory=dict)
     """The series' verified tick certificates. For a stream, only the latest is kept."""
     _scope: TickScope | None = None
-    """The scope under which the stored ticks were certified. A reorg can restart the same attempt with another scope.
+    """The on-chain values that the signatures of the stored ticks commit to. These values can change if a reorg
+    restarts the attempt.
     """
     _is_stream: bool = False
 
@@ -295,9 +301,9 @@ class Duty:
         return await self._sign(verified, value)
 
     def _known_result(self, snapshot: ChainSnapshot) -> bytes | None:
-        """Return the handler's earlier result for the same inputs and table, from memory or from the journal.
+        """Return the handler's earlier result for the same inputs and operator table, from memory or from the journal.
 
-        A result that was signed speculatively is thus signed again once the phase has started.
+        This lets the agent sign a speculative result again after the phase has started, without rerunning the handler.
         """
         pinned = snapshot.view.inputs_hash, snapshot.view.reference_timestamp
         results: list[Attestation | HandlerResult | None] = [
@@ -331,7 +337,10 @@ class Duty:
             await self._respond(await self._verify_and_execute(request), request)
 
     async def begin_tick(self, request: PhaseRequest) -> None:
-        """Observe a tick on schedule, without waiting for a request. Rejections due to timing are not published."""
+        """Observe a tick when it is due, without waiting for an aggregator's request.
+
+        If the tick is rejected because of its timing, no refusal is published.
+        """
         outcome = await self._handle_request(request)
         if not isinstance(outcome, Rejection) or outcome.reason not in UNINFORMATIVE_REASONS | {
             Reason.TICK_NOT_DUE
@@ -360,8 +369,8 @@ class Duty:
     async def _resend(self, request: PhaseRequest) -> Observation | None:
         """Republish earlier attestations, and return the earlier observation for the caller to publish last.
 
-        In this order, a restarted aggregator learns that a round is already used before it collects enough observations
-        to propose in that round.
+        The attestations go first so that a restarted aggregator learns which rounds are already used. Otherwise it
+        could collect enough observations to propose again in one of those rounds.
         """
         for round in self._rounds_for(request)[-MAX_RESENT_ROUNDS:]:
             await self.io.publish(self._attestations[round])
@@ -409,10 +418,10 @@ class Duty:
         return value
 
     def _check_speculation_base(self, snapshot: ChainSnapshot, result: bytes) -> Rejection | None:
-        """Reject a result that differs from a certified result on which speculative phases were built.
+        """Reject a result if speculative phases were already built on a different certified result for this phase.
 
-        This optimization only saves a block, and the aggregator that holds the certificate may never submit it. The
-        check therefore applies only during the first half of the attempt.
+        Keeping the speculative work saves only one block, and the aggregator that holds the certificate may never
+        submit it. The check therefore applies only during the first half of the attempt.
         """
         certified, view = self.io.speculation_base(self.slot), snapshot.view
         if certified is None or self.slot.tick or certified.result_hash == keccak(result):
@@ -445,7 +454,9 @@ class Duty:
     # ── Certified ticks ───────────────────────────────────────────────────────────────────────────────
 
     async def _store_tick(self, certificate: TickCertificate) -> None:
-        """Keep a tick that has its quorum. No aggregator waits for a response, so a rejection is only reported."""
+        """Verify and store a tick certificate. An invalid certificate is only logged, because no aggregator waits for a
+        response.
+        """
         tick = certificate.certified
         is_superseded = self._is_stream and tick.tick <= max(self._ticks, default=0)
         if is_superseded or self._ticks.get(tick.tick) == tick:
@@ -475,7 +486,9 @@ class Duty:
     # ── Shared steps ──────────────────────────────────────────────────────────────────────────────────
 
     async def _verify(self, message: AggregatorMessage) -> Verified[ChainSnapshot] | Rejection | None:
-        """Run the pipeline. Return None if it is already running for an equal message."""
+        """Verify the message with the verification pipeline. Return None if an identical message is already being
+        verified.
+        """
         content = _without_sender(message)
         if content in self._verifying:
             return None

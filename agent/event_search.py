@@ -23,9 +23,9 @@ MAX_SEARCHES = 1_024
 """Maximum number of searches whose progress is cached. An evicted search rescans from its first block."""
 
 SearchKey = tuple[ObservationSlot, BlockNumber, Address, tuple[bytes | None, ...], int | None]
-"""Identifies a search: the attempt, its first block, the event's emitter and topics (None matches any), and the filter
-index if workflow code filters the event. The block is included because a reorg can restart the attempt in another
-block.
+"""The cache key of an event search. It consists of the attempt, the attempt's first block, the event's emitter and
+topics (None matches any topic), and the index of the workflow's event filter, if any. The block is included because a
+reorg can restart the attempt in another block.
 """
 FoundEvents = dict[ChainEvent, ChainLog]
 """The first log of each awaited event. A delivery is represented by a synthetic log that matches the condition."""
@@ -47,8 +47,8 @@ class SearchCache:
     _conditions: BoundedCache[tuple[ObservationSlot, BlockNumber], Condition] = field(
         default_factory=lambda: BoundedCache(MAX_SEARCHES)
     )
-    """The condition that workflow code last returned for each attempt. The code may read chain state at the attempt's
-    start, which endpoints soon prune, so this copy serves as a fallback.
+    """The condition that the workflow's code last returned for each attempt. This copy is a fallback for when the code
+    can no longer run: it may read chain state from the attempt's start, which RPC endpoints soon prune.
     """
 
     async def load_condition(

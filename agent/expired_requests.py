@@ -11,10 +11,11 @@ least every 16 s, so an older request has been resent or is no longer needed.
 
 
 def is_expired(message: Message, backlog_age_s: float) -> bool:
-    """Return True if the message has waited too long for this agent to be worth verifying.
+    """Return True if the message has been queued for so long that the agent should skip it.
 
-    A series' tick certificates never expire: they are sent once, and keep an aggregator from omitting a tick. Only
-    streams have more than MAX_TICKS ticks, and they are not signed as a series.
+    Tick certificates of a series never expire. They are sent only once, and the agent needs them to detect an
+    aggregator that omits a tick. Certificates for ticks above MAX_TICKS can expire: only streams have such ticks, and
+    streams are not signed as a series.
     """
     if isinstance(message, TickCertificate) and message.certified.tick <= MAX_TICKS:
         return False

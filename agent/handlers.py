@@ -108,7 +108,9 @@ class Handlers:
         )
 
     async def watch(self, code: Invocation) -> list[bytes] | None:
-        """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None without one."""
+        """Run the phase's `watch` function and return its value or MULTI_SIG approvals. Return None if the phase has no
+        `watch` function.
+        """
         return await self.performer.watch(
             code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
         )

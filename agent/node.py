@@ -56,8 +56,8 @@ MAX_DUTIES = 4_096
 tick certificates are evicted last, so a flood of other requests cannot displace them.
 """
 THREADS = 32
-"""Size of the thread pool for journal access, signing and pairing checks. Python's default depends on the CPU count: on
-a small machine, six requests to a slow remote key would block signing with all other keys.
+"""Size of the thread pool for journal access, signing and pairing checks. Python's default pool can have as few as six
+threads on a small machine. One slow remote key could occupy them all and block signing with the other keys.
 """
 KEYS_TIMEOUT_S = 1.0
 """Timeout for fetching the signer's public keys. A whole readiness check must finish within 2 s."""
@@ -158,7 +158,7 @@ class AgentNode:
     group: asyncio.TaskGroup
     tracer: Tracer = NOOP_TRACER
     duties: OrderedDict[ObservationSlot, Duty] = field(default_factory=OrderedDict)
-    """Duties whose slot the chain or the journal has confirmed."""
+    """The duties in memory whose slot is known to exist, according to the chain or the journal."""
     io: NodeIO = field(init=False)
     reports: ReportSigner = field(init=False)
     membership: SetMembership = field(default_factory=SetMembership)
@@ -175,7 +175,9 @@ class AgentNode:
     in_flight: int = 0
     """The number of messages being handled."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
-    """Duties whose slot is not confirmed yet. Each is kept only while a task is handling one of its messages."""
+    """Duties whose slot is not yet known to exist on-chain or in the journal. Each is kept only while one of its
+    messages is being handled.
+    """
     _task_counts: Counter[ObservationSlot] = field(default_factory=Counter)
     _has_capacity: asyncio.Event = field(default_factory=asyncio.Event)
     """Set whenever an in-flight message finishes."""
@@ -279,7 +281,10 @@ class AgentNode:
         self._start(duty, partial(duty.handle, message))
 
     def duty(self, slot: ObservationSlot) -> Duty:
-        """Return the slot's duty, creating it if needed. A new duty evicts nothing until its slot is confirmed."""
+        """Return the slot's duty, creating it if needed.
+
+        A new duty does not evict another duty until the chain or the journal shows that its slot exists.
+        """
         duty = self.duties.get(slot) or self._unconfirmed.get(slot)
         if duty is None:
             duty = self._unconfirmed[slot] = Duty(self.identity, self.io, slot, self._confirm_duty)
@@ -344,7 +349,10 @@ class AgentNode:
             self._timers[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
 
     def _begin_tick(self, request: PhaseRequest) -> None:
-        """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request ticks."""
+        """Start a scheduled tick, unless the series has ended or the agent is busy.
+
+        Skipping a tick here is harmless, because aggregators also send a request for each tick.
+        """
         series = self.duties.get(request.slot.at_tick(Tick(0)))
         if self.in_flight < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
             duty = self.duty(request.slot)

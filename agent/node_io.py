@@ -65,7 +65,9 @@ class Connections:
     """The `TaskMailbox` contract. If None, the agent executes only workflow phases."""
     destination_chains: DestinationChains = field(default_factory=WatchedChains)
     initiators: Accounts | None = None
-    """None: only a workflow's creator is authorized to start its streams, or to cause its `after` executions."""
+    """Looks up the accounts that start executions. If None, only a workflow's creator is authorized to start its
+    streams or to cause its `after` executions.
+    """
 
 
 @dataclass(slots=True)
@@ -205,7 +207,11 @@ class NodeIO:
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
     ) -> None:
-        """Remember results in memory. After a restart a speculation may be wasted, which costs one block."""
+        """Remember the phase results that a speculative phase was built on.
+
+        They are kept only in memory. Losing them in a restart may waste the speculative work, which delays the
+        execution by one block.
+        """
         for index, view in completed:
             self._speculation_bases.put_newest((execution, index), view)
 
@@ -214,8 +220,10 @@ class NodeIO:
         return self._speculation_bases.get((slot.execution_id, slot.phase_index))
 
     def record_stream_count(self, series: ObservationSlot, count: int) -> None:
-        """Record a stream's value count in memory. After a restart, other operators' counts apply until the next
-        certificate.
+        """Remember how many values a stream has certified.
+
+        The count is kept only in memory. After a restart, the stream relies on the other operators' counts until this
+        agent receives the next tick certificate.
         """
         self._stream_counts.put_newest(series, count)
 

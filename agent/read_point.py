@@ -42,7 +42,7 @@ class ReadBlock:
 
 @dataclass(frozen=True, slots=True)
 class ReadPoint:
-    """The chain and block at which a handler reads."""
+    """The chain client and the block that a handler uses for its chain reads."""
 
     chain: Chain
     at: ReadBlock
@@ -51,7 +51,10 @@ class ReadPoint:
 
 
 def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:
-    """Return the block at which the phase was last read. Used for observations, which may differ between operators."""
+    """Return the block at which the agent last read the phase's state.
+
+    Handlers that produce observations read at this block, since observations may differ between operators.
+    """
     return ReadPoint(chain, ReadBlock(view.block, view.as_of))
 
 
@@ -67,10 +70,10 @@ async def read_point_of(
     held_since: ReadBlock | None,
     confirmations: int,
 ) -> ReadPoint | None:
-    """Return the block at which a phase's handler reads. Raises ChainError.
+    """Return the block at which a phase's handler reads the chain. Raises ChainError.
 
     Returns None for a TaskMailbox task, because the mailbox does not record a task's block. For a condition that
-    operators watch, `locked_since` is the result of `first_held`.
+    operators evaluate off-chain, pass the result of `first_held` as `held_since`.
     """
     view = snapshot.view
     if slot.kind is ContractKind.TASK:
@@ -107,10 +110,11 @@ async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
 async def first_held(
     condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
 ) -> ReadBlock:
-    """Return the earliest block at which a satisfied condition may have held. Raises ChainError.
+    """Return the earliest block at which a condition that holds now may have held. Raises ChainError.
 
-    The result does not depend on when an operator polls. Off-chain data, such as a watched price, has no agreed block
-    and counts from the attempt's start. `found` holds the first log of each awaited event.
+    The result does not depend on when an operator polls. Operators cannot agree on a block for off-chain data, such as
+    a watched price, so such data is treated as holding since the attempt's start. `found` holds the first log of each
+    awaited event.
     """
     started, now = ReadBlock(view.started_block, view.started_at), ReadBlock(view.block, view.as_of)
 

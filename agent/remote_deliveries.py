@@ -10,7 +10,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex, WorkflowId
 
 MAX_CACHED_NUMBERS = 1_024
-"""Maximum number of cached execution sequence numbers. Looking a number up again requires some hashing."""
+"""Maximum number of execution sequence numbers to cache. An evicted number is looked up again on the source chain."""
 
 
 class DestinationChains(Protocol):
@@ -55,7 +55,10 @@ class WatchedChains:
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
     ) -> bool:
-        """Check delivery at the destination chain's latest block. A delivery that is reorged out is submitted again."""
+        """Return True if the result is delivered as of the destination chain's latest block.
+
+        No confirmations are required, because aggregators resubmit a delivery that a reorg removes.
+        """
         if self.source is None or chain_id not in self.remotes:
             raise ChainError(
                 Reason.DELIVERIES_UNKNOWN, f"Chain {chain_id} is not listed in the agent's `chains` setting."

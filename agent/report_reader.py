@@ -1,7 +1,8 @@
 """Reads a cross-chain report from the `Reports` contract, and checks that its result has enough confirmations.
 
-The report is read at the latest block, so replacing a consumer or revoking a starter takes effect immediately. Finality
-is checked from the result's event, so no archive node is needed.
+The report is read at the latest block. If the workflow's creator replaces a consumer or revokes an account's right to
+start executions, the change therefore applies immediately. Finality is checked from the result's event, so no archive
+node is needed.
 """
 
 from collections.abc import Sequence
@@ -80,7 +81,10 @@ class ReportReader:
         return report, fields
 
     async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Rejection | None:
-        """Check the result against the creator's and the operator's confirmations. Raises ChainError."""
+        """Check that the result has as many confirmations as the workflow's creator and this operator each require.
+
+        Raises ChainError.
+        """
         last = min(
             await last_final_block(self.chain, required, view.block),
             BlockNumber(view.block - self.confirmations),

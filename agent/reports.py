@@ -48,8 +48,8 @@ class ReportSigner:
     identity: Identity
     io: ReportIO
     _in_flight: set[ReportRequest] = field(default_factory=set)
-    """In-flight requests, without sender fields. Keyed by content, so a forged request cannot block the real one for
-    its slot.
+    """The requests being handled, with their sender fields cleared. Duplicates are detected by content rather than by
+    slot, so a forged request cannot block a valid request for the same slot.
     """
 
     def handle(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:

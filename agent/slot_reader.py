@@ -24,7 +24,9 @@ MAX_EXECUTIONS = 1_024
 MAX_SLOTS = 4_096
 """Maximum number of open slots tracked. Matches the node's limit on duties."""
 SNAPSHOT_REUSE_S = 1.0
-"""How long the steps of a stream's tick can reuse one chain read. This is within normal RPC endpoint lag."""
+"""How long one chain read may be reused by the later steps of a stream's tick. The resulting staleness is no greater
+than the normal lag of an RPC endpoint.
+"""
 
 
 @dataclass(slots=True)
@@ -42,7 +44,9 @@ class SlotReader:
     _triggered: BoundedCache[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
         default_factory=lambda: BoundedCache(MAX_SLOTS)
     )
-    """For source-triggered slots, the inputs hash and the earliest block at which this node saw it."""
+    """For each slot that a trigger source activated: the inputs hash, and the earliest block at which this node saw
+    that hash.
+    """
     _execution_starts: BoundedCache[ExecutionId, ChainTime] = field(
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
@@ -58,16 +62,16 @@ class SlotReader:
     async def read(
         self, slot: ObservationSlot, follows_tick: bool = False, certified: Sequence[PhaseCertificate] = ()
     ) -> ChainSnapshot:
-        """Return the slot's state.
+        """Read the slot's state from the chain.
 
         Args:
             slot: The phase attempt, tick or task.
-            follows_tick: True for a later step of a tick. In a stream, these share the read that began the tick.
-            certified: Unverified certificates. If submitting them would start the phase, its simulated state is
-                returned. Otherwise they are ignored.
+            follows_tick: True if the tick's first step has already run. A stream can then reuse that step's read.
+            certified: Unverified certificates of earlier phases. If submitting them would start this phase, the
+                phase's simulated state is returned. Otherwise they are ignored.
 
         Raises:
-            ChainError: The endpoint fails, cannot simulate, or knows no such phase or task.
+            ChainError: The RPC endpoint fails or cannot simulate, or the phase or task does not exist.
         """
         if certified and slot.kind is ContractKind.PHASE:
             speculative = await self._read_speculative(slot, certified)
@@ -121,8 +125,9 @@ class SlotReader:
         return self._execution_starts[execution_id]
 
     def _seconds_open(self, slot: ObservationSlot, snapshot: ChainSnapshot) -> float:
-        """Return the seconds since a chain read first showed the slot open. Messages can name a slot long before it
-        opens.
+        """Return the seconds since a chain read first showed the slot as open.
+
+        The time of the first message is not used, because a message can refer to a slot long before the slot opens.
         """
         now, since = asyncio.get_running_loop().time(), self._open_since.get(slot)
         if since is not None:
@@ -162,8 +167,9 @@ class SlotReader:
         return ChainSnapshot(view, table, phase)
 
     def _trigger_block(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
-        """Return the earliest block at which this node saw the trigger. The contract stores only the attempt's start
-        block.
+        """Return the earliest block at which this node saw that the phase was triggered.
+
+        The node tracks this block itself, because the contract stores only the block in which the attempt started.
         """
         inputs, block = self._triggered.get(slot, (view.inputs_hash, view.block))
         block = min(block, view.block) if inputs == view.inputs_hash else view.block

@@ -1,9 +1,10 @@
 """Checks that an event-triggered execution started at a valid time relative to its event.
 
 Anyone can start an execution for an event, and contracts cannot see the event's block. Operators therefore reject an
-execution that started before its event or long after it, and an event that predates its schedule. Early versions of the
-schedule contract also accept a workflow result in two forms, as logged and with extra topics that identify its origin,
-so operators accept only the form that the schedule waits for.
+execution that started before its event or long after it. They also reject an event that is older than its schedule.
+
+Early versions of the schedule contract accept a workflow result in two forms: as the plain log, and with extra topics
+that identify its origin. Operators accept only the form that the schedule waits for.
 """
 
 from dataclasses import dataclass, field
@@ -23,16 +24,20 @@ from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is
 MAX_CACHED_VERDICTS = 1_024
 """Maximum number of cached verdicts. Evicted executions are checked again."""
 MAX_RESUMPTIONS = 8
-"""Maximum number of schedule resumptions to trace back when looking for the state at an execution's start."""
+"""Maximum number of pause-and-resume cycles to search back through to find a schedule's state when an execution
+started.
+"""
 BLOCKS_PER_SECOND = 8
-"""Initial block range when searching for an execution that started in the same second as its event. Base produces five
-blocks per second.
+"""Assumed upper bound on blocks per second; the Base chain produces five. It sets the initial block range when
+searching for an execution that started in the same second as its event.
 """
 
 
 @dataclass(slots=True)
 class StartingEventChecks:
-    """Checks each execution against its schedule's state at the start. The owner may pause and resume the schedule
+    """Checks the timing of event-triggered executions.
+
+    The checks use the schedule's state when the execution started, because the owner may pause and resume the schedule
     later.
     """
 
@@ -40,7 +45,9 @@ class StartingEventChecks:
     _verdicts: BoundedCache[tuple[ExecutionId, Block], Rejection | None] = field(
         default_factory=lambda: BoundedCache(MAX_CACHED_VERDICTS)
     )
-    """Verdicts by execution and event block. A reorg that changes their order also changes that block's hash."""
+    """Cached check results, keyed by execution and by the event's block. A reorg that reorders the execution and the
+    event also changes the block's hash, so an outdated result is never reused.
+    """
 
     async def check(
         self, execution_id: ExecutionId, event: StartingEvent, at: BlockNumber, seen: BlockNumber
@@ -87,7 +94,7 @@ async def _fetch_block(chain: Chain, number: BlockNumber) -> Block:
 async def _started_before(chain: Chain, execution: ExecutionView, event_block: Block, head: Block) -> bool:
     """Return True if the execution started in an earlier block than its event.
 
-    A start in the event's own block is timely: handlers read the state at the end of a block.
+    A start in the same block as the event is valid, because handlers read the state at the end of a block.
     """
     if execution.started_at != event_block.timestamp:
         return execution.started_at < event_block.timestamp
@@ -127,10 +134,11 @@ async def _check_not_late(
 async def _schedule_start_if_after_event(
     chain: Chain, execution: ExecutionView, event: BlockNumber, seen: Block
 ) -> BlockNumber | None:
-    """Return the block from which the schedule accepted events at the execution's start, if the event is older.
+    """If the event is older than the schedule's active period, return the first block of that period.
 
-    Returns None otherwise, and also if the initiator is not a schedule or the endpoint has pruned the state from before
-    a resumption.
+    The active period is the one in which the execution started. Returns None if the event is not older, or if the
+    initiator is not a schedule. Also returns None if the endpoint has pruned the state from before the schedule was
+    resumed.
     """
     since = await chain.schedule_since(execution.initiator, seen)
     for _ in range(MAX_RESUMPTIONS):

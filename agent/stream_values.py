@@ -1,8 +1,8 @@
 """Encodes and combines the tick values of a stream, a CONTINUOUS phase that keeps only its latest value.
 
-Each observation includes the number of certified values that its operator has seen. A tick's count is the
-stake-weighted median of these numbers plus one. The latest value therefore proves how many values there were, and
-earlier values need not be stored.
+Each observation includes the number of certified values that its operator has seen. The count signed with a tick is the
+stake-weighted median of these numbers, plus one. The latest tick therefore proves how many values the stream has
+produced, and earlier values need not be stored.
 """
 
 from collections.abc import Sequence

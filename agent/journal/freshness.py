@@ -15,8 +15,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
 HEARTBEAT_INTERVAL_S = 10.0
-"""Interval between heartbeats. A normal restart stays well within `journal_trusted_s`; a restored copy does so only if
-it is very recent.
+"""Interval between journal heartbeats. After a normal restart, the last heartbeat is much newer than
+`journal_trusted_s`, so the journal passes the freshness check. A restored backup passes only if it is very recent.
 """
 READ_EVERY_POLLS = 120
 """Number of poll intervals between reads of the chain time. Heartbeats in between extrapolate from the last read."""
@@ -43,8 +43,9 @@ async def check_journal_freshness(
     """Run the journal freshness check, which must precede all signing. Retries while the chain or signer is
     unavailable.
 
-    `head_age_s` is how stale the head block may be when one endpoint of a quorum lags or is Byzantine. The local clock
-    compensates for up to that many seconds, because a watermark that is too low would allow double-signing.
+    `head_age_s` is how stale the head block may be when one endpoint of a quorum lags or is Byzantine. The head's
+    timestamp is moved forward by up to that many seconds, but not past the local clock. A stale timestamp would set the
+    watermark too low, which would allow double-signing.
     """
     async for attempt in AsyncRetrying(
         retry=retry_if_exception_type((ChainError, SignerError)),
@@ -99,7 +100,10 @@ async def run_heartbeat(
 
 
 async def _read_chain_time(chain: Chain) -> ChainTime:
-    """Return the head block's timestamp. Reject a time far in the future: the journal's times never decrease."""
+    """Return the head block's timestamp.
+
+    A timestamp far in the future is rejected, because a time written to the journal can never be lowered again.
+    """
     now = (await chain.head()).timestamp
     ahead_s = now - time.time()
     if ahead_s > MAX_CLOCK_SKEW_S:

@@ -41,7 +41,9 @@ from messages.wire import decode, encode
 VERSION = 1
 Number = Annotated[int, Field(ge=0, lt=2**32)]
 Time = Number
-"""A bounded chain time. The journal's watermark and heartbeat never decrease, so an absurd value would be permanent."""
+"""A chain time with an upper limit. The limit is needed because an imported watermark or heartbeat time can never be
+lowered again.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,17 +173,21 @@ def journal_contents(
 def _parse_entry(entry: _Attestation, operator: Address) -> JournalEntry:
     message = decode(_parse_hex(entry.message))
     if not isinstance(message, Attestation) or message.operator != operator:
-        raise ValueError(f"an entry is not an attestation by {operator}")
+        raise ValueError(
+            f"a journal entry under `attestations` is not an attestation signed by operator {operator}"
+        )
     digest = _parse_hex(entry.digest)
     if len(digest) != 32:
-        raise ValueError("a digest must be 32 bytes long")
+        raise ValueError("a journal entry's `digest` must be 32 bytes long")
     return JournalEntry(Digest(digest), message)
 
 
 def _parse_observation(entry: _Observation, operator: Address) -> Observation:
     message = decode(_parse_hex(entry.message))
     if not isinstance(message, Observation) or message.operator != operator:
-        raise ValueError(f"an entry is not an observation by {operator}")
+        raise ValueError(
+            f"a journal entry under `observations` is not an observation signed by operator {operator}"
+        )
     return message
 
 
@@ -194,5 +200,7 @@ def _parse_pruned_attempt(entry: _PrunedAttempt) -> PrunedAttempt:
 
 def _parse_hex(text: str) -> bytes:
     if not text.startswith("0x"):
-        raise ValueError("bytes must be hexadecimal with a 0x prefix")
+        raise ValueError(
+            "a byte string in the journal file lacks the 0x prefix; expected hexadecimal such as 0x12ab"
+        )
     return bytes.fromhex(text[2:])

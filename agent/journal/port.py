@@ -1,4 +1,4 @@
-"""The interface to the journal, which records what was signed in each slot and since when that record is complete."""
+"""The interface to the journal, the slashing-protection database that records what the operator signed in each slot."""
 
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
@@ -16,14 +16,14 @@ PrunedAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 
 @dataclass(frozen=True, slots=True)
 class JournalEntry:
-    """An attestation that may have been released, with the digest that is compared to detect equivocation."""
+    """A journaled attestation and its digest. The signer compares digests to detect equivocation (double-signing)."""
 
     digest: Digest
     attestation: Attestation
 
 
 RETAINED_TICKS = MAX_TICKS
-"""The number of an attempt's latest ticks that the journal holds. Only streams have more."""
+"""Number of most recent ticks that the journal keeps for each attempt. Only streams produce more ticks than this."""
 
 
 class SlotJournal(Protocol):

@@ -36,8 +36,8 @@ CREATE TABLE IF NOT EXISTS past (
     UNIQUE (execution_id, phase_index, attempt)
 ) STRICT;
 """
-"""The table of pruned attempts. It needs no chain or contract column, because execution IDs and task hashes include
-both.
+"""SQL that creates the table of pruned attempts. The table has no chain or contract column, because execution IDs and
+task hashes already commit to the chain and the contract.
 """
 INSERT_CHECKPOINT = """
 INSERT INTO days SELECT ?, (SELECT ifnull(max(rowid), 0) FROM attestations),
@@ -78,10 +78,10 @@ def plan_pruning(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainT
 
 
 def prune_old_ticks(table: str, keys: Iterable[tuple[object, ...]]) -> Change:
-    """Return the statement that prunes old ticks when new ticks are recorded.
+    """Return the SQL statement that deletes an attempt's old ticks when new ticks are recorded.
 
-    Each of `keys` holds an attempt's columns and a tick. The latest tick is always kept, and shows that earlier ticks
-    may have been signed.
+    Each item of `keys` holds the columns that identify an attempt, followed by the new tick. The latest tick is always
+    kept, so the journal can still tell that earlier ticks may have been signed.
     """
     old = [
         (*attempt, int(str(tick)) - RETAINED_TICKS)

@@ -62,12 +62,12 @@ T = TypeVar("T")
 SCHEMA_VERSION = 2
 MARK_SUFFIX = ".mark"
 OPEN, CLOSED = "\n", " "
-"""Suffixes of the mark's counter that show whether the journal is open. Whitespace, so earlier releases can parse the
-counter.
+"""Suffixes written after the counter in the high-water mark file, which record whether the journal is open or closed.
+Both are whitespace, so that earlier releases can still parse the counter.
 """
 LOCK_TIMEOUT_S = 1.0
-"""How long to wait for the database lock. A reader (`agent.journal.reader`) holds it briefly, another agent
-indefinitely.
+"""How long to wait for the database lock. A read-only inspection (`agent.journal.reader`) releases the lock quickly,
+whereas another running agent never releases it.
 """
 READ_BATCH_SIZE = 100
 """Rows fetched per batch. A phase result has up to 16 KiB, and a task result up to 128 KiB."""
@@ -221,7 +221,8 @@ class Journal:
     def check_owner(self, operator: Address) -> None:
         """Raise SignerError(JOURNAL_UNAVAILABLE) if the journal holds another operator's signatures.
 
-        Such a journal would pass the freshness check although it lacks this operator's signing history.
+        The freshness check cannot detect this mistake: the journal may be recent, yet lack this operator's signing
+        history.
         """
         row = self._first_row(
             "SELECT operator FROM attestations WHERE operator != ? "
@@ -384,7 +385,9 @@ class Journal:
             return self._connection.execute(query, values).fetchone()
 
     def _attestation_rows(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
-        """Yield rows to insert, adding each slot to the filter first, which prevents false negatives."""
+        """Yield the attestation rows to insert. Each slot is added to the Bloom filter first, so that the filter never
+        misses a stored row.
+        """
         for entry in entries:
             self._slots.add([(entry.attestation.slot.execution_id, entry.attestation.slot.phase_index)])
             yield _attestation_row(entry.digest, entry.attestation)
@@ -464,8 +467,9 @@ class Journal:
         self._sync_mark()
 
     def _sync_mark(self) -> None:
-        """Bring the high-water mark up to date. Called before returning any signature, since an earlier update may have
-        failed.
+        """Write the current commit counter to the high-water mark file if the file is behind.
+
+        This runs before any signature is returned, because an earlier write to the file may have failed.
         """
         if self._marked_generation < self._generation:
             _write_mark(self._mark, self._generation)
@@ -622,7 +626,7 @@ def _slot_from_row(row: tuple[object, ...]) -> ObservationSlot:
 
 def _blob(value: object) -> bytes:
     if not isinstance(value, bytes):
-        raise sqlite3.DatabaseError("a BLOB column holds a value of another type")
+        raise sqlite3.DatabaseError("a BLOB column of the journal holds a value that is not bytes")
     return value
 
 
@@ -644,7 +648,10 @@ def strict_if_supported(schema: str, release: tuple[int, ...] = sqlite3.sqlite_v
 
 
 def sqlite_version_hint(error: Exception) -> str:
-    """Return a hint if the error comes from an old SQLite reading STRICT tables, which looks like corruption."""
+    """Return a hint for the user if the error is caused by an SQLite version too old for STRICT tables.
+
+    Without the hint, the error looks like database corruption.
+    """
     if 'near "STRICT"' not in str(error):
         return ""
     return (

@@ -1,7 +1,7 @@
 """Detects changes to the AVS's Python source files while the agent runs.
 
 With the `reload` setting, the agent loads the changed code. Otherwise it keeps running the old code and logs a warning.
-Agents with new code are outvoted until enough operators run it, so operators must choose when to restart.
+Reloading is not automatic because results from new code cannot reach a quorum until enough operators run that code.
 """
 
 import asyncio
@@ -75,7 +75,9 @@ class CodeFiles:
             self.changed = tuple(changed)
 
     async def _reload_if_changed(self, index: int, performer: PythonPerformer) -> None:
-        """Reload changed files once they are stable for one poll, because an editor may still be writing them."""
+        """Reload the code if the files have changed. The reload waits until two polls see the same contents, because an
+        editor may still be writing the files.
+        """
         now = await asyncio.to_thread(hash_files, performer.files_tried)
         before, self._previous_hashes[index] = self._previous_hashes.get(index), now
         files = changed_files(performer.files_tried, now)

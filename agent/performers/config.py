@@ -30,7 +30,9 @@ class ContainerConfig(StrictModel):
     def _require_tag_or_digest(cls, value: str) -> str:
         # Given a repository name without a tag, Docker pulls every tag.
         if "@" not in value and ":" not in value.rpartition("/")[2]:
-            raise ValueError("add the image's tag or digest")
+            raise ValueError(
+                "the image has no tag or digest: write it as repository:tag or repository@sha256:…"
+            )
         return value
 
 
@@ -70,15 +72,18 @@ class PerformerConfig(StrictModel):
             return None
         host, _, port = value.rpartition(":")
         if not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 2**16:
-            raise ValueError("write it as host:port")
+            raise ValueError("invalid address: write it as host:port")
         return value
 
     @model_validator(mode="after")
     def _check_address_or_container(self) -> "PerformerConfig":
         if (self.address is None) == (self.container is None):
-            raise ValueError("use either address or container")
+            raise ValueError("set exactly one of `address` and `container`")
         if self.container is not None and (self.command or self.ca_file is not None):
-            raise ValueError("a container takes no command and no ca_file")
+            raise ValueError("`command` and `ca_file` cannot be set together with `container`")
         if self.environment and not self.command:
-            raise ValueError("use this environment only with a command; a container has its own")
+            raise ValueError(
+                "`environment` can be set only together with `command`; for a container, set "
+                "`container.environment`"
+            )
         return self

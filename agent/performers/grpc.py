@@ -132,7 +132,8 @@ class GrpcPerformer(BuiltinReducers):
             response_task_id = sanitize(bytes(response.task_id).decode("ascii", errors="replace"))
             raise HandlerError(
                 Reason.PERFORMER_WRONG_ANSWER,
-                f"The performer's response is for {response_task_id or 'no task'!r}.",
+                "The performer's response does not match the requested task: it is for "
+                f"{response_task_id or 'no task'!r}.",
             )
         result = bytes(response.result)
         if work.kind is ContractKind.PHASE and PLANS[work.phase_type].ticks:

@@ -33,7 +33,10 @@ def describe_probe_error(error: grpc.aio.AioRpcError) -> str:
 
 
 def to_handler_error(error: grpc.aio.AioRpcError) -> HandlerError:
-    """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can quote the request."""
+    """Convert a gRPC error to a HandlerError.
+
+    Callers must not chain the gRPC error as the cause, because its text may contain the request.
+    """
     code, message = error.code(), error.details() or ""
     detail = f"{code.name}, {sanitize(message)}"
     for key, value in error.trailing_metadata() or ():
@@ -60,5 +63,5 @@ def to_handler_error(error: grpc.aio.AioRpcError) -> HandlerError:
 
 
 def sanitize(text: str) -> str:
-    """Return a foreign process's text without known secrets, and short enough for a log."""
+    """Remove known secrets from text that another process produced, and truncate the text for logging."""
     return "".join(letter if letter.isprintable() else " " for letter in truncate(text, MAX_MESSAGE_LENGTH))

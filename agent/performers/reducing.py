@@ -1,8 +1,8 @@
 """Reduces a gRPC performer's observations with the built-in reducer that the on-chain definition names.
 
-A gRPC performer provides no reducers, and its observations are untyped bytes. The agent therefore supports only the
-built-in reducers that are type-independent or imply a type. All operators with the same definition compute the same
-result, whichever performer they use.
+A gRPC performer provides no reducers, and its observations are untyped bytes. The agent therefore supports only
+built-in reducers that work on any bytes, or whose name determines the value type. All operators with the same
+definition compute the same result, whichever performer they use.
 """
 
 from collections.abc import Sequence
@@ -57,7 +57,11 @@ class BuiltinReducers:
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Raise HandlerError(UNKNOWN_WORKFLOW), because there is no handler to run."""
-        raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Phase {work.phase_name!r} needs its author's code.")
+        raise HandlerError(
+            Reason.UNKNOWN_WORKFLOW,
+            f"This agent has no handler for phase {work.phase_name!r}, because the workflow's code is not "
+            "loaded.",
+        )
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Return None, so that the condition is evaluated from chain state and the first dependency's result."""

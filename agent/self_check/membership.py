@@ -1,4 +1,7 @@
-"""Checks that the operator's signatures count in its operator sets. An otherwise healthy agent may count in none."""
+"""Checks that the operator's signatures count toward the quorum in its operator sets.
+
+An agent can run without errors even though its operator is in none of the operator tables.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -87,7 +90,7 @@ class SetMembership:
         }
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
-        """Return the cause of an alert with this label and value, if it concerns operator set membership."""
+        """Return the membership error behind an `operator_set` alert for the set named by `value`, or None."""
         rejections: Mapping[str, Rejection | None] = {
             str(operator_set): rejection for operator_set, rejection in self.sets.items()
         }

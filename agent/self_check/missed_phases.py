@@ -33,8 +33,8 @@ from messages.types import Attestation, Observation, Refusal
 MAX_CONSECUTIVE_MISSES = 3
 """Number of consecutive unsigned phases or ticks that makes the agent not ready. A single miss may be incidental."""
 MAX_TRACKED_SLOTS = 1_024
-"""Maximum number of slots whose outcome is tracked. It should exceed the number of open slots, so resends do not look
-new.
+"""Maximum number of slots whose outcome is tracked. It should exceed the number of open slots, so that a resent request
+is not counted as a new phase.
 """
 MAX_TRACKED_ATTEMPTS = 8_192
 """Maximum number of phase attempts tracked between two polls, enough for more than 100 per second."""
@@ -66,7 +66,8 @@ class MissedPhases:
     _started: BoundedCache[PhaseAttempt, None] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
     )
-    """Uncompleted attempts in this operator's sets for which no message had been received when their start was read."""
+    """Open attempts in this operator's sets for which the agent had received no message when it read their start event.
+    """
     _completed: tuple[PhaseAttempt, ...] = ()
     """Attempts that the latest poll found completed. They count as missed one poll later, since a request may be in
     transit.

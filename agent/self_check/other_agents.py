@@ -18,8 +18,8 @@ from hourglass.reasons import Reason
 RETRY_S = 0.5
 RETRY_CEILING_S = 10.0
 REQUIRED_SIGHTINGS = 2
-"""Consecutive polls, a minute apart, needed to report a duplicate. After a reconnect, the server may count this agent
-twice for half a minute.
+"""Number of consecutive polls, a minute apart, that must find a second subscriber before a duplicate agent is reported.
+One poll is not enough: after a reconnect, the bus server may count this agent twice for half a minute.
 """
 
 CountSubscribers = Callable[[], Awaitable[int]]

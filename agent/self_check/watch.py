@@ -24,7 +24,9 @@ TABLES_EVERY_POLLS = 600
 each read takes eight RPC requests.
 """
 RECHECKS_PER_INTERVAL = 6
-"""Number of extra table reads per self-check interval while the operator does not count in one of its sets."""
+"""Number of extra operator table reads per self-check interval while the operator's signature does not count in one of
+its operator sets.
+"""
 
 log = structlog.get_logger(__name__)
 

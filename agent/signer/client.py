@@ -131,8 +131,9 @@ class RemoteSigner:
         return response.doubtful
 
     def record_heartbeat(self, now: ChainTime) -> None:
-        """Send a heartbeat. A restarted signer treats the first heartbeat as its freshness check, and signs nothing
-        before it.
+        """Send a journal heartbeat to the signer.
+
+        A restarted signer runs its freshness check on the first heartbeat, and signs nothing until then.
         """
         self.check_freshness(now, 0)
 

@@ -10,7 +10,7 @@ from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 def _validate_host_and_port(value: str) -> str:
     host, _, port = value.rpartition(":")
     if not host or not port.isdecimal() or int(port) >= 2**16:
-        raise ValueError("write it as host:port")
+        raise ValueError("invalid address: write it as host:port")
     return value
 
 
@@ -38,12 +38,16 @@ class RemoteSignerConfig(StrictModel):
     @model_validator(mode="after")
     def _check_transport(self) -> "RemoteSignerConfig":
         if (self.socket is None) == (self.address is None):
-            raise ValueError("use either socket or address")
+            raise ValueError("set exactly one of `socket` and `address`")
         files = (self.ca_file, self.client_certificate_file, self.client_key_file)
         if self.address is not None and None in files:
-            raise ValueError("an address needs ca_file, client_certificate_file and client_key_file")
+            raise ValueError(
+                "`address` also requires `ca_file`, `client_certificate_file` and `client_key_file`"
+            )
         if self.socket is not None and any(file is not None for file in files):
-            raise ValueError("use certificates only with an address")
+            raise ValueError(
+                "certificate and key files can be set only together with `address`, not with `socket`"
+            )
         return self
 
 
@@ -68,12 +72,14 @@ class SignerListenConfig(StrictModel):
     @model_validator(mode="after")
     def _check_transport(self) -> "SignerListenConfig":
         if (self.socket is None) == (self.address is None):
-            raise ValueError("use either socket or address")
+            raise ValueError("set exactly one of `socket` and `address`")
         files = (self.certificate_file, self.key_file, self.client_ca_file)
         if self.address is not None and None in files:
-            raise ValueError("an address needs certificate_file, key_file and client_ca_file")
+            raise ValueError("`address` also requires `certificate_file`, `key_file` and `client_ca_file`")
         if self.address is None and any(file is not None for file in files):
-            raise ValueError("use certificates only with an address")
+            raise ValueError(
+                "certificate and key files can be set only together with `address`, not with `socket`"
+            )
         if self.users and self.socket is None:
             raise ValueError("`users` can be set only together with `socket`")
         return self

@@ -21,8 +21,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 LOCK_MODE = 0o1600
-"""File mode of a lock. The sticky bit stops systemd from cleaning up the file, which would otherwise disable the lock
-of an agent that runs for ten days.
+"""File mode of a lock file. The sticky bit exempts the file from systemd's cleanup of temporary files. Without the bit,
+systemd would delete the lock file of an agent that has run for ten days.
 """
 
 

@@ -11,8 +11,8 @@ from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
 MAX_CLOCK_SKEW_S = 86_400
-"""Maximum seconds by which the chain time may be ahead of the local clock. The journal's times never decrease, so a
-wrong timestamp could stop the operator from signing for this long.
+"""Maximum number of seconds by which the chain time may be ahead of the local clock. A time written to the journal can
+never be lowered, so a wrong block timestamp can block signing for up to this long.
 """
 
 

@@ -15,7 +15,9 @@ from typing import Any, TypeVar, TypeVarTuple
 from agent.signer.port import OperatorSigner
 
 BATCH_WINDOW_S = 0.01
-"""Maximum time that a batch waits for other in-flight phases. Sharing a commit saves most of its CPU cost."""
+"""Maximum time that a batch of signer calls waits for more calls to join. Calls in one batch share a journal commit,
+which saves CPU time.
+"""
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

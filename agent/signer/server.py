@@ -130,7 +130,10 @@ class SigningService:
             )
         if slot.kind is not ContractKind.PHASE and isinstance(slot, Slot) and slot.round != 0:
             # A task's digest does not include the round, so a second round would allow two digests for the same task.
-            raise SignerError(Reason.SIGNER_REFUSED, f"A {slot.kind.value} has only one round.")
+            raise SignerError(
+                Reason.SIGNER_REFUSED,
+                f"The request names a round other than 0, but a {slot.kind.value} has only one round.",
+            )
         if slot.kind is not ContractKind.of_attempt(slot.attempt):
             # The journal derives a slot's kind from its attempt number, so the two must match.
             detail = f"A {slot.kind.value} has no attempt {slot.attempt}."
@@ -142,7 +145,9 @@ class SigningService:
             )
         if not self._freshness_checked:
             raise SignerError(
-                Reason.BELOW_WATERMARK, "The signer has not received the chain time since it started."
+                Reason.BELOW_WATERMARK,
+                "The signer cannot sign yet: it has received no heartbeat with the chain time since it "
+                "started.",
             )
 
 

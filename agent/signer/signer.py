@@ -45,7 +45,9 @@ from hourglass.workflow.speculation import round_name
 from messages.types import Attestation, Observation
 
 LOCK_STRIPES = 64
-"""Number of lock stripes: twice the number of signing threads, so that a slow remote key blocks few unrelated slots."""
+"""Number of locks that slots are distributed over. It is twice the number of signing threads, so that a slow remote key
+blocks few unrelated slots.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -222,7 +224,11 @@ class Signer:
             signature = keys.ecdsa[operator_set].sign(digest)
         else:
             curve = "BN254" if with_bls else "ECDSA"
-            raise SignerError(Reason.KEY_MISSING, f"Operator set {operator_set} signs with {curve} keys.")
+            raise SignerError(
+                Reason.KEY_MISSING,
+                f"Operator set {operator_set} requires {curve} signatures, but the signer has no such key for "
+                "this set.",
+            )
         return unsigned.signed(self.operator, signature)
 
     def _reject_equivocation(self, slot: Slot, signed: bytes, requested: bytes) -> None:

@@ -1,7 +1,7 @@
-"""The only values that a signer accepts.
+"""The unsigned observation and attestation types, which are the only inputs that a signer signs.
 
-An import rule (`.importlinter`) keeps these classes to the signer itself and to `agent.verification`. The type checker
-rejects anything else as a signer's argument, so no other module can request a signature.
+An import rule (`.importlinter`) allows only the signer and `agent.verification` to import these classes. The type
+checker rejects anything else as a signer's argument, so no other module can request a signature.
 """
 
 from dataclasses import dataclass
@@ -35,7 +35,7 @@ class UnsignedAttestation:
     watermark.
     """
     ecdsa_domain: bytes | None = None
-    """The verifier's domain separator, for an ECDSA operator set; None: the set signs with BN254 keys."""
+    """The verifier's domain separator for an ECDSA operator set. None if the operator set signs with BN254 keys."""
 
     def signed(self, operator: Address, signature: bytes) -> Attestation:
         """Build the attestation from these fields and the given signature."""

@@ -44,9 +44,11 @@ from messages.wire import MAX_MESSAGE_BYTES, MAX_VALUES, decode, encode, unpack
 
 VERSION = 1
 COMMITTED_SUFFIX = ":committed"
-"""Suffix that an agent with `committed_to_judge` adds to each request kind. Signers of earlier releases, which sign
-conflicting results across rounds, reject such a request as unknown. This also protects against a signer that is
-downgraded while its agent runs.
+"""Suffix that an agent with `committed_to_judge` adds to each request kind.
+
+Signers of earlier releases could sign conflicting results across rounds. They do not recognize the suffix, so they
+reject the request. Because every request has the suffix, this holds even if the signer is downgraded while the agent
+runs.
 """
 LENGTH_BYTES = 4
 MAX_FRAME_BYTES = 2 * MAX_MESSAGE_BYTES
@@ -260,13 +262,13 @@ def _pack_body(message: Any, tables: Tables) -> tuple[str, dict[str, object]]:
 def _frame(kind: str, body: Mapping[str, object]) -> bytes:
     data: bytes = msgpack.packb({"v": VERSION, "t": kind, "b": body}, use_bin_type=True)
     if len(data) > MAX_FRAME_BYTES:
-        raise DecodeError(Reason.OVERSIZED, f"The frame has {len(data)} bytes.")
+        raise DecodeError(Reason.OVERSIZED, f"The frame is too large to send: it has {len(data)} bytes.")
     return len(data).to_bytes(LENGTH_BYTES, "big") + data
 
 
 def _decode_envelope(data: bytes) -> tuple[str, dict[str, Any]]:
     if len(data) > MAX_FRAME_BYTES:
-        raise DecodeError(Reason.OVERSIZED, f"The frame has {len(data)} bytes.")
+        raise DecodeError(Reason.OVERSIZED, f"The received frame is too large: it has {len(data)} bytes.")
     try:
         envelope = unpack(
             data,
@@ -279,10 +281,10 @@ def _decode_envelope(data: bytes) -> tuple[str, dict[str, Any]]:
     except ValueError as error:
         raise malformed(f"The frame is not valid msgpack or exceeds a limit: {error}.") from error
     if not isinstance(envelope, dict):
-        raise malformed("The envelope is not a map.")
+        raise malformed("The frame's envelope is not a msgpack map.")
     version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
     if type(version) is not int or version < 1 or not isinstance(kind, str) or not isinstance(body, dict):
-        raise malformed("The envelope has no version, no kind or no body.")
+        raise malformed("The frame's envelope lacks a valid version (`v`), kind (`t`) or body (`b`).")
     if version > VERSION:
         raise DecodeError(
             Reason.UNSUPPORTED_VERSION,
@@ -297,5 +299,5 @@ def _build_message(kind: str, body: Mapping[str, Any], tables: Tables) -> Any:
     make, fields = tables[kind]
     missing = [name for name, shape in fields.items() if name not in body and not shape.optional]
     if missing:
-        raise malformed(f"{kind} lacks {', '.join(missing)}.")
+        raise malformed(f"The {kind} message lacks required fields: {', '.join(missing)}.")
     return make(**{name: shape.unpack(body.get(name)) for name, shape in fields.items()})

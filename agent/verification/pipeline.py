@@ -62,8 +62,9 @@ from messages.types import (
 NO_INPUTS = InputsHash(bytes(WORD_BYTES))
 """The inputs hash of a cross-chain report. It is zero because no handler computes a report."""
 ABOVE_ANY_WATERMARK = ChainTime(2**40)
-"""The `began` time of a cross-chain report, which bypasses the journal's watermark. The watermark protects against
-slashing, and reports are not slashable. This is the largest time that remote signers of all releases accept.
+"""The `began` time used for cross-chain reports. It is high enough to pass any journal watermark. That is safe because
+the watermark only protects against slashing, and reports are not slashable. The value is the largest time that remote
+signers of all releases accept.
 """
 NOT_CERTIFIED = Rejection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
 
@@ -82,7 +83,9 @@ class Origin:
     head: tuple[BlockNumber, ChainTime]
     """Number and timestamp of the block at which the chain state was read."""
     payload: bytes | None = None
-    """The payload, if the chain state has confirmed the message's copy. Otherwise it is read from the chain."""
+    """The payload from the message, if it has been verified against the chain state. If None, the payload is read from
+    the chain.
+    """
     is_stream: bool = False
 
 
@@ -99,7 +102,7 @@ class SigningIO(Protocol):
 
 
 class PipelineIO(Protocol):
-    """The pipeline's I/O. A failure is returned as an `Rejection`, never raised."""
+    """The I/O that the verification pipeline needs. A failure is returned as a `Rejection`, never raised."""
 
     @property
     def signing(self) -> SigningIO:
@@ -115,7 +118,8 @@ class PipelineIO(Protocol):
     async def check_cause(self, origin: Origin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution.
 
-        Returns the payload for handlers if the on-chain one holds only the hash of the event's data.
+        If the on-chain payload holds only a hash of the event's data, returns the payload with the full data for
+        handlers.
         """
         ...
 
@@ -126,7 +130,10 @@ class PipelineIO(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Verified(Generic[E]):
-    """A capability to sign in one slot, issued by `verify`. Only this package can create its unsigned values."""
+    """Permission to sign in one slot, returned by `verify` for a valid message.
+
+    Only `agent.verification` can create the unsigned values that the signer accepts.
+    """
 
     snapshot: E
     """The chain state against which the message was verified."""
