@@ -31,8 +31,8 @@ class StubConsumer:
     callback: ConsumerCallback
     phases: Sequence[Phase[Any]]
     _processed: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
-    """The results already passed to the function. Consumer code also runs in simulated calls, and tests should not see
-    those repeats.
+    """The results that were already passed to the mock function. Consumer code also runs when a delivery is simulated,
+    so this record is used to call the function only once per result.
     """
 
     def judge(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:

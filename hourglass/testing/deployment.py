@@ -26,11 +26,15 @@ BALANCE_WEI = 1_000 * 10**18
 TABLE = "OperatorTable"
 ECDSA_TABLE = "EcdsaOperatorTable"
 DEPLOY_GAS = 2_000_000
-"""Gas for a deployment, excluding the cost of the code. This limit and the next two assume standard storage prices."""
+"""Gas limit for deploying a contract, excluding the cost of storing its code. It assumes standard storage prices, as do
+the next two limits.
+"""
 SETUP_GAS = 2_000_000
 PUBLISH_GAS_PER_OPERATOR = 200_000
 FEE_WEI = 20 * 10**9
-"""The maximum fee per gas. The base fee starts at 1 gwei and cannot reach this value within eight full blocks."""
+"""The maximum fee per gas for deployment transactions. The base fee starts at 1 gwei, and stays below this value even
+after eight full blocks.
+"""
 PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
 """EVM instructions."""
 RECEIPT_TIMEOUT_S = 120.0
@@ -44,9 +48,10 @@ OperatorSetRef = int | OperatorSetId
 
 @dataclass(frozen=True, slots=True)
 class OperatorRegistration:
-    """An operator with its BLS keys and weights in its operator sets.
+    """An operator with its BLS keys and stake weights in its operator sets.
 
-    A key can be registered only once, so an operator needs one per set; for a single set the key may be given alone.
+    A BLS key can be registered only once, so an operator needs one key per operator set. An operator in a single set
+    may be given just that key.
     """
 
     address: Address

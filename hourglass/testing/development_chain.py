@@ -166,8 +166,9 @@ MAX_IDLE_BATCHES = 10
 async def keep_mining(chain: DevelopmentChain) -> None:
     """Mine blocks until cancelled: one per transaction normally, and at most twenty per second under load.
 
-    anvil rehashes its whole state for each block (7 ms after 300 executions), and every node reads each block, so
-    unbatched mining would dominate a busy network. Nothing is mined while another caller has disabled automine.
+    Each block is expensive: anvil rehashes its whole state (7 ms after 300 executions), and every node reads the block.
+    On a busy network, one block per transaction would use most of the CPU time. Nothing is mined while another caller
+    has disabled automine.
     """
     last, quiet = await _head(chain), 0
     while True:

@@ -38,7 +38,7 @@ class DirectPerformer:
         )
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
-        """Run the phase's `watch`."""
+        """Run the phase's `watch` function, which supplies the value for its trigger condition."""
         workflow = self._workflow(work.definition_hash)
         return await _run_with_timeout(
             timeout_s, python_worker.watch(workflow, build_worker_request(work), _chain_source(work))
@@ -50,7 +50,7 @@ class DirectPerformer:
         return None if workflow is None else workflow.phases[phase_index].look_every_s
 
     async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
-        """Run the phase's `when`."""
+        """Run the phase's `when` function and return the trigger condition that it computes."""
         workflow = self._workflow(work.definition_hash)
         try:
             condition = await _run_with_timeout(

@@ -33,8 +33,8 @@ PROBE_INTERVAL_S = 0.01
 LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
 """The range of test ports. It lies below the ephemeral ports of Linux (from 32,768) and other systems (from 49,152)."""
 _ports = itertools.count(secrets.randbelow(HIGHEST_PORT - LOWEST_PORT))
-"""Port counter. The random start separates concurrent processes, and counting up prevents this process from picking a
-port twice before the port is bound.
+"""The counter from which test ports are taken. It starts at a random port, so concurrent processes rarely collide. It
+only counts up, so this process does not hand out a port again before that port is bound.
 """
 RELOADED, NOT_RELOADED = "Reloaded server configuration", "Failed to reload"
 """The messages that nats-server logs after a successful or failed configuration reload."""
@@ -60,9 +60,9 @@ class NatsServer:
     secured: bool = False
     """True if the server uses the configuration that `hourglass bus init` wrote to `folder`."""
     limits: str = ""
-    """Additional JetStream settings."""
+    """Additional settings for the JetStream section of the server's configuration."""
     more: str = ""
-    """Additional settings."""
+    """Additional settings for the server's configuration file."""
     process: asyncio.subprocess.Process | None = None
 
     @property

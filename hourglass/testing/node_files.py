@@ -23,7 +23,7 @@ LIGHT_SCRYPT_N = 2**4
 
 @dataclass(frozen=True, slots=True)
 class NodeFolder:
-    """The folder where a node's files are written, and the path where the node finds it."""
+    """A node's folder, with two paths: where its files are written, and where the running node finds them."""
 
     local_path: Path
     node_path: Path

@@ -92,7 +92,10 @@ class NodeProcess:
 
 
 def start_failure(name: str, log: str) -> ConfigError:
-    """Return the error with which a node exited, or else one that quotes the last lines of its log."""
+    """Return the error that explains why a node failed to start.
+
+    This is the error that the node reported, if any, and otherwise an error that quotes the end of the node's log.
+    """
     message = f"\n{log}".rpartition("\nError: ")[2].strip()
     for reason in Reason:
         ending = f"→ {reason.advice}"

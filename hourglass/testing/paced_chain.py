@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class PacedEvent(NamedTuple):
-    """The only event of a block."""
+    """An event on a `PacedChain`. A block contains at most one event."""
 
     block: BlockNumber
     block_hash: bytes
@@ -55,12 +55,12 @@ class PacedChain:
         self._forks.append(self.newest - depth + 1)
 
     def header(self, number: int) -> Block:
-        """Return a canonical header, without a request."""
+        """Return the canonical block header directly, without simulating or counting an RPC request."""
         timestamp = self.start_time + int((number - self.start) * self.block_s // 1)
         return Block(BlockNumber(number), self._hash(number), self._hash(number - 1), ChainTime(timestamp))
 
     def events_in(self, first: int, last: int) -> tuple[PacedEvent, ...]:
-        """Return the canonical events, without a request."""
+        """Return the canonical events directly, without simulating or counting an RPC request."""
         numbers = range(first, min(last, self.newest) + 1)
         found = (number for number in numbers if self.has_event(number, self._fork(number)))
         return tuple(PacedEvent(BlockNumber(number), self._hash(number)) for number in found)
@@ -79,7 +79,9 @@ class PacedChain:
         """Return the events in a block range. Raises ChainError if the range exceeds `max_range`."""
         events = await self._simulate_request("events", lambda: self.events_in(first, last))
         if last - first + 1 > self.max_range:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"The limit is {self.max_range} blocks.")
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED, f"A log query may span at most {self.max_range} blocks."
+            )
         return events
 
     async def events_of(self, block: Block) -> tuple[PacedEvent, ...]:
@@ -89,7 +91,7 @@ class PacedChain:
             "events", lambda: (self.header(number), self.events_in(number, number))
         )
         if header != block:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"Block {number} was replaced.")
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"Block {number} was replaced by a reorg.")
         return events
 
     async def _simulate_request(self, method: str, read: Callable[[], T]) -> T:

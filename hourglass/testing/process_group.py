@@ -22,7 +22,7 @@ STOP_TIMEOUT_S = 5.0
 @dataclass(frozen=True, slots=True)
 class _Group:
     id: int
-    """The id of the group and its shell."""
+    """The process group ID, which is also the process ID of the shell that leads the group."""
     write_fd: int
     """The write end of the pipe. Closing this descriptor kills the group."""
 
@@ -51,7 +51,7 @@ class _Group:
 
 
 _GROUPS: list[_Group] = []
-"""This process's group, if one was needed."""
+"""The process group for this process's children. It is created on first use."""
 _LOCK = threading.Lock()
 
 

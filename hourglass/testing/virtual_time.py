@@ -67,7 +67,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     def run_in_executor(
         self, _executor: Any, func: Callable[[Unpack[Ts]], T], *args: *Ts
     ) -> asyncio.Future[T]:
-        """Runs the function in this thread, a moment later."""
+        """Run the function on the event loop's own thread, after a short simulated delay."""
         future: asyncio.Future[T] = self.create_future()
         self.call_later(self._random.uniform(0.0, MAX_THREAD_DELAY_S), _run_and_resolve, future, func, args)
         return future
@@ -75,7 +75,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     def jump(self, timeout_s: float | None) -> None:
         """Advance the clock to the next timer. Called when no callback is ready."""
         if timeout_s is None:
-            raise DeadlockError("Nothing is ready, and no timer is set.")
+            raise DeadlockError("The simulation is deadlocked: no task is ready to run, and no timer is set.")
         self._iterations = 0
         timers = self._scheduled  # type: ignore[attr-defined]
         # Use the timer's exact time: adding differences would drift, and end a sleep too early.

@@ -198,7 +198,9 @@ def memory(
     worked: Annotated[
         int,
         typer.Option(
-            min=1, help="Number of executions that both nodes fully process before each measurement."
+            min=1,
+            help="Number of executions that the agent and the aggregator fully process before each "
+            "measurement.",
         ),
     ] = 1_000,
     output: Output = Format.table,
@@ -254,7 +256,10 @@ def overhead(
 @app.command()
 def endpoints(
     seconds: Annotated[
-        int, duration_option(min=12, whole=True, help="How long to count an idle aggregator's requests.")
+        int,
+        duration_option(
+            min=12, whole=True, help="Seconds for which to count an idle aggregator's RPC requests."
+        ),
     ] = 240,
     runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure.")] = 30,
     output: Output = Format.table,
@@ -266,7 +271,9 @@ def endpoints(
 
 @app.command()
 def rpc(
-    hours: Annotated[int, typer.Option(min=1, max=24, help="Simulated hours per row.")] = 1,
+    hours: Annotated[
+        int, typer.Option(min=1, max=24, help="Number of hours to simulate for each measurement.")
+    ] = 1,
     output: Output = Format.table,
 ) -> None:
     """Count the RPC requests of idle nodes, and measure how quickly an aggregator receives a new block's events.

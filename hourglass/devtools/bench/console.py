@@ -1,8 +1,8 @@
 """Measures the web console's response times on an aggregator with a large history, using an in-process network.
 
-A few executions really run, so the aggregator holds their operator responses. The rest are synthetic events added to
-its history. Client and server share one core, so the times include the client's work. The last pages show the largest
-execution that the contract allows, with 1,024 operators.
+A few executions actually run, so that the aggregator holds operator responses for them. The rest of the history
+consists of synthetic events. Client and server share one core, so the times include the client's work. The last pages
+measured show the largest execution that the contract allows, with 1,024 operators.
 """
 
 import asyncio
@@ -27,7 +27,9 @@ from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
 
 REAL_EXECUTIONS = 30
-"""Number of three-phase executions that really run: roughly as many as an aggregator keeps responses for."""
+"""Number of three-phase executions that actually run. An aggregator keeps operator responses for about this many
+executions.
+"""
 WARM_UP = 3
 """Number of warm-up requests per page, during which templates are compiled and block timestamps are fetched."""
 SYNC_TIMEOUT_S = 30.0

@@ -38,7 +38,10 @@ class DeliveryMeter:
     deliveries: Address
 
     async def measure(self) -> None:
-        """Measure two deliveries per consumer: the first of every 256 executions allocates a shared storage slot."""
+        """Measure the gas of two deliveries to each consumer.
+
+        The first delivery costs more, because it allocates a storage slot that 256 executions share.
+        """
         bare = await create_bare_consumer(self.chain)
         following = await self.meter.register_workflow("following")
         machine = str(self.meter.chain.state_machine)
@@ -80,7 +83,11 @@ class DeliveryMeter:
         )
 
     async def _prepare_delivery(self, workflow: WorkflowId, fee_wei: int = 0) -> DeliverResult:
-        """Certify a new execution and return its delivery call. The creator starts it, as the consumers require."""
+        """Start and certify a new execution, and return the call that delivers its result.
+
+        The workflow's creator starts the execution, because the consumers accept results only from the creator's
+        executions.
+        """
         event = (await self.meter.admin.send(ExecuteWorkflow(workflow, b"", fee_wei))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
         certified = await self.meter.build_submission(event.execution_id, PRICE)

@@ -136,10 +136,10 @@ async def _measure_idle_requests(
 
 
 async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
-    """Return each aggregator's median delay in ms. Blocks are mined manually, so their arrival time is known.
+    """Return each aggregator's median delay, in ms, from a new block to its phase request.
 
-    Only a phase's leader sends its request immediately, so executions continue until each aggregator has led enough
-    phases.
+    Blocks are mined manually, so their arrival time is known. Only a phase's leader sends its request immediately, so
+    executions continue until each aggregator has led enough phases.
     """
     config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _RequestRecorder()
     assert config.bus is not None

@@ -36,7 +36,9 @@ ONE_NON_SIGNER, TEN_NON_SIGNERS = (
     range(MAJOR_OPERATOR_COUNT, MAJOR_OPERATOR_COUNT + 1),
     range(MAJOR_OPERATOR_COUNT + 1, MAJOR_OPERATOR_COUNT + 11),
 )
-"""Indexes of the non-signers in two measurements. Each is absent only once, so the verifier has not cached it."""
+"""Indexes of the operators that do not sign in the one-non-signer and ten-non-signer measurements. The two groups do
+not overlap, so the verifier has not cached any of these operators.
+"""
 KEYS = {
     Address(bytes([0x11, number]) * 10): SecretKey(50_000 + number) for number in range(TEN_NON_SIGNERS.stop)
 }
@@ -122,7 +124,10 @@ class GasMeter:
         await self.measure(f"submitPhaseResult, {MAX_STORED_RESULT_BYTES:,} bytes by their hash", submission)
 
     async def measure_refund(self, workflow: WorkflowId, vault: FeeVault) -> None:
-        """Measure the vault's reimbursement of a submission, after a warm-up that allocates the credit's slot."""
+        """Measure a result submission whose gas the fee vault reimburses.
+
+        A warm-up submission first allocates the storage slot for the submitter's credit.
+        """
         for is_measured in (False, True):
             call = await self.build_submission(await self.start_execution(workflow, 2 * PHASE_FEE_WEI), HASH)
             if is_measured:
@@ -166,8 +171,9 @@ class GasMeter:
     ) -> SubmitPhaseResult:
         """Build a submission for a result close to `result`, signed by all operators except those in `missing`.
 
-        The contract hashes each digest to the curve by try-and-increment, at about 5,000 gas per iteration. The result
-        is chosen to need the average of two iterations.
+        The contract hashes each digest to the curve by try-and-increment, at about 5,000 gas per iteration. To make
+        measurements comparable, the result is adjusted until hashing takes exactly two iterations, which is the
+        average.
         """
         chain, view = self.chain, await self.chain.phase(execution, FIRST_PHASE)
         assert view is not None

@@ -80,7 +80,9 @@ class CountingChain(MemoryChain):
         """Return the events in a block range. Raises ChainError if the range is too large, as real endpoints do."""
         await self.before("events")
         if last - first >= self.max_block_range:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"Ask for {self.max_block_range} blocks at most.")
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED, f"A log query may span at most {self.max_block_range} blocks."
+            )
         assert isinstance(self.ledger, LongLedger)
         return tuple(event for block in self.ledger.stored_blocks(first, last) for event in block.events)
 

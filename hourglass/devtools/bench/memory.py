@@ -1,9 +1,9 @@
 """Measures the memory of an aggregator and an agent after many executions.
 
-Both are production nodes running on virtual time. They fully process some executions. For the rest, the aggregator only
-reads the events, as if another aggregator had processed them, and the agent receives nothing because it does not follow
-events. The in-memory chain and bus prune old data, so any growth belongs to the nodes. The agent's journal is a file,
-as in production.
+Both are production nodes running on virtual time. They fully process only some executions. The other executions appear
+as if another aggregator had processed them: this aggregator only reads their events, and the agent never sees them. The
+in-memory chain and bus prune old data, so any growth belongs to the nodes. The agent's journal is a file, as in
+production.
 """
 
 import asyncio
@@ -60,7 +60,7 @@ EXECUTIONS_PER_BLOCK = 10
 RETAINED_BLOCKS = 300
 """Number of recent blocks that the chain retains. Exceeds the maximum reorg depth."""
 RETENTION_S = 60
-"""How long the chain retains an execution after its start, since some phases end late."""
+"""How long the in-memory chain keeps an execution after its start, so that slow phases can still finish."""
 DRAIN_S = 120
 """Time to wait for all in-flight executions to end."""
 MIB = 2**20
@@ -86,7 +86,10 @@ class ExecutionTemplate:
     events: bytes
 
     def copy_events(self) -> list[LoggedEvent]:
-        """Return a deep copy of the events with a new execution ID. Like RPC results, they share no memory."""
+        """Return a deep copy of the events with a new execution ID.
+
+        The copies share no objects with the template, just as events decoded from RPC responses would not.
+        """
         execution_id = secrets.token_bytes(len(self.execution_id))
         found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, execution_id))
         return found
@@ -182,7 +185,10 @@ class Nodes:
     """Number of messages pruned from the bus, per stream."""
 
     async def run_executions(self, executions: int, worked: int) -> None:
-        """Run until the total reaches `executions` and all have ended. The nodes fully process `worked` new ones."""
+        """Add executions until there are `executions` in total, and wait for all of them to end.
+
+        The nodes fully process `worked` of the new executions.
+        """
         worked = min(worked, executions - self.executions)
         for first in range(0, worked, EXECUTIONS_PER_BLOCK):
             for _ in range(min(EXECUTIONS_PER_BLOCK, worked - first)):

@@ -218,7 +218,10 @@ async def _run_aggregator(config: AggregatorConfig, account: Account, chain: Evm
 
 
 def _delay_columns(pace: BlockTiming | None, hours: int) -> dict[str, str]:
-    """Measure event delays with adaptive polling, and with plain polling every second that reads every header."""
+    """Return the table columns that compare event delays under two polling strategies.
+
+    One strategy is adaptive polling. The other polls every second and reads every block header.
+    """
     if pace is None:
         return {"delay_ms": "", "plain_polling_ms": ""}
     seconds = min(hours * HOUR_S * pace.block_s, DAY_S)

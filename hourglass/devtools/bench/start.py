@@ -17,7 +17,9 @@ from hourglass.testing.virtual_time import run_simulated
 
 LATENCY_S = 0.05
 BLOCK_RANGE_LIMITS = (10_000, 10)
-"""Maximum block ranges of a log query: a typical provider's limit, and that of some free plans."""
+"""The limits on a log query's block range to measure with: a typical RPC provider's limit, and the lower limit of some
+free plans.
+"""
 MAX_SCANNED_RANGES = 1_600
 """Maximum number of block ranges that the full-scan baseline reads. Longer chains are extrapolated linearly."""
 

@@ -89,7 +89,10 @@ async def _start_bench(name: str, block_s: int) -> AsyncIterator["_Bench"]:
 
 
 async def _sync_chain_clock(anvil: Anvil, block_s: int) -> None:
-    """Align the chain's clock with the system clock. Mining one block per transaction has pushed the chain ahead."""
+    """Align the chain's clock with the system clock.
+
+    Mining one block per transaction moves block timestamps ahead of real time, so the clocks differ after setup.
+    """
     await anvil.request("evm_setIntervalMining", 0)
     newest = int((await anvil.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
     now = time.time()
@@ -183,7 +186,10 @@ class _Bench:
         return latest
 
     async def measure_feed_updates(self) -> list[dict[str, Any]]:
-        """Measure the gas of `StreamFeed.update` with all signers, then with one non-signer (first time and later)."""
+        """Measure the gas of `StreamFeed.update` when all operators sign, and when one operator does not sign.
+
+        The second case is measured for the operator's first absence and for later absences.
+        """
         if not await self.network.anvil.request("anvil_getAutomine"):
             await self.network.anvil.request("evm_setIntervalMining", 0)
             await self.network.anvil.set_automine(True)
@@ -211,11 +217,17 @@ class _Bench:
         return (await self.payer.deploy("StreamFeed", code))[0]
 
     async def _median_update_gas(self, feed: Address, everybody: bool) -> int:
-        """Return the median gas of several updates. Hash-to-curve takes a varying number of 5,000-gas iterations."""
+        """Return the median gas of several feed updates.
+
+        Gas varies between updates, because hashing to the curve takes a varying number of 5,000-gas iterations.
+        """
         return statistics.median_high([await self._update(feed, everybody) for _ in range(UPDATES)])
 
     async def _update(self, feed: Address, everybody: bool) -> int:
-        """Submit the next value with (or without) all signers and return the gas used. Raises TimeoutError."""
+        """Submit the stream's next value that has the requested participation (all operators, or not all).
+
+        Returns the gas used. Raises TimeoutError.
+        """
         async with asyncio.timeout(GAS_TIMEOUT_S), aclosing(self._proofs()) as proven:
             async for proof in proven:
                 # A certificate signed by all operators is shorter, because it contains no non-signer proofs.

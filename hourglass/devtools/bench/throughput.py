@@ -63,7 +63,9 @@ async def third(ctx: Context) -> bytes:
 WARM_UP = 5
 """Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 POLL_S = 0.05
-"""Polling interval. It must be much shorter than an execution, or concurrency drops below the target."""
+"""Interval between polls for finished executions. It must be much shorter than an execution, or fewer executions run
+concurrently than requested.
+"""
 SAMPLE_FILE_POLL_S = 0.01
 PAIRING_EVERY_S = 0.5
 TIMEOUT_S = 900.0
@@ -87,7 +89,9 @@ ACTIVITY_PATHS = {
     "bus and messages": ("hourglass/bus/", "nats/", "messages/"),
     "decide": ("aggregator/", "agent/"),
 }
-"""Activity categories and the file paths (also of older versions) that identify them in a stack. First match wins."""
+"""Maps each category of CPU activity to the source paths that identify it in a stack sample. Paths from older versions
+are included. The first matching category is used.
+"""
 OTHER_ACTIVITY = "event loop, connections"
 
 

@@ -70,7 +70,7 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
 
 
 def _exit_with_parent() -> None:
-    """Make this worker exit when its parent does, even if the parent is already gone, and shield it from Ctrl-C.
+    """Make this worker process ignore Ctrl-C and exit when its parent exits, even if the parent has already exited.
 
     `child_process_group` is not sufficient: a worker could join the group after all its members were killed.
     """

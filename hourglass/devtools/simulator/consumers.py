@@ -13,7 +13,9 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, PhaseIndex, W
 
 ACCEPTING_CONSUMER, REVERTING_CONSUMER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
 CRE_RECEIVER = Address(b"\xc3" * ADDRESS_BYTES)
-"""A consumer written for Chainlink's CRE, which receives neither an execution's initiator nor its number."""
+"""The address of a consumer written for the Chainlink Runtime Environment (CRE). Such a consumer is not told an
+execution's initiator or sequence number.
+"""
 
 
 def _always_revert(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:

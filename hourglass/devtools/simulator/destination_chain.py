@@ -51,7 +51,9 @@ DESTINATION_CHAIN_ID = ChainId(8_453)
 REMOTE_DELIVERIES_ADDRESS = Address(b"\xde" * ADDRESS_BYTES)
 THRESHOLD = BasisPoints(6_667)
 CONFIRMATIONS = UNTIL_FINALIZED
-"""Reports wait for finality, because no simulated reorg reaches a finalized block."""
+"""The confirmations required before a cross-chain report is signed. Reports wait for finality, because no simulated
+reorg replaces a finalized block.
+"""
 LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
 """The destination's minimum stake and maximum table age, chosen so that no simulation hits either limit."""
 FAILURE_RATE = 0.3
@@ -98,7 +100,7 @@ class SimulatedDestinationChain:
         number: int,
         named: ConsumerRegistration | None = None,
     ) -> bool:
-        """Return True if the result was delivered. No simulation replaces a consumer, so `named` changes nothing."""
+        """Return True if the result was delivered. `named` is ignored, because simulations never replace a consumer."""
         self._maybe_fail()
         return (workflow_id, phase_index, number) in self.delivered
 
@@ -198,7 +200,10 @@ class ByzantineRelayer:
         return await self.chain.send(call)
 
     def report_request(self, request: PhaseRequest) -> ReportRequest | None:
-        """Build the request for a phase's report, final or not. A phase without a result gets an invented one."""
+        """Build the request for a phase's cross-chain report, even if the result is not final.
+
+        If the phase has no result, the request uses a fabricated result.
+        """
         state, machine_settings = self.chain.ledger.newest.state, self.chain.ledger.home
         phase_key = request.slot.execution_id, request.slot.phase_index
         if phase_key[0] not in state.executions or phase_key not in state.attempt_starts:

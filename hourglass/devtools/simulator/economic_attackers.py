@@ -32,7 +32,9 @@ INSURED_PAYLOAD = b"as agreed"
 MAX_INSURED_WEI = ETHER
 PREMIUM_BPS = 200
 MAX_EARLY_START_S = 100.0
-"""Maximum delay between an early start and its event. It exceeds the phase timeout, so the execution may fail first."""
+"""Maximum time by which an attacker starts an execution before emitting its event. It exceeds the phase timeout, so the
+execution can fail before the event exists.
+"""
 MAX_UINT256 = 2**256 - 1
 
 
@@ -94,7 +96,10 @@ class EconomicAttackers:
     # ── Schedule owner ──
 
     def evade_reimbursement(self) -> None:
-        """Create schedules, then drain, pause or limit them so that aggregators might not be reimbursed for starts."""
+        """Try to get executions started without reimbursing the aggregators' gas.
+
+        The attacker creates schedules, and then drains their deposits, pauses them or limits their spending.
+        """
         creator, workflow = self.services.owner.address, scheduled_workflow().definition.name
         schedules = self.ledger.newest.state.schedules
         own_schedules = [

@@ -33,7 +33,9 @@ MAX_BLOCKS_BEFORE_REORG = 3
 COMPLETION_TIMEOUT_S = 30.0
 """How long to wait for a phase's completion."""
 RATED_CONCURRENCY = 1
-"""Number of concurrent executions that every simulated network can handle. A burst adds twice as many."""
+"""Number of concurrent executions that every simulated network can handle. A load burst starts twice this number of
+extra executions.
+"""
 
 
 async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:

@@ -40,7 +40,9 @@ class Counts:
     transactions: int = 0
     """Number of honest aggregators' submissions that were mined, whether they succeeded or reverted."""
     duplicates: int = 0
-    """Number of mined submissions that reverted, typically because another came first. They only waste gas."""
+    """Number of mined submissions that reverted, typically because another aggregator submitted first. Such submissions
+    only waste gas.
+    """
     speculative: int = 0
     """Number of phases completed with speculative signatures, made before the phase started on chain."""
     speculation_discarded: int = 0
@@ -291,7 +293,11 @@ class InvariantChecker:
         ]
 
     def _should_reach_receiver(self, execution_id: ExecutionId) -> bool:
-        """Return True if the creator started this execution and it is newer than all that the CRE receiver accepted."""
+        """Return True if this execution's result should be delivered to the Chainlink CRE receiver.
+
+        The workflow's creator must have started the execution, and it must be newer than every execution whose result
+        the receiver has accepted.
+        """
         state = self.ledger.newest.state
         execution, number = state.executions[execution_id], number_of(state, execution_id)
         acted = state.processed_results.get(CRE_RECEIVER, ())
@@ -303,7 +309,9 @@ class InvariantChecker:
     # ── Final checks ──
 
     def check_ended(self, must_complete: Sequence[ExecutionId]) -> None:
-        """Run the final checks: all executions ended, all results were delivered, and `must_complete` completed."""
+        """Run the final checks: all executions ended, all results were delivered, and the executions in `must_complete`
+        succeeded.
+        """
         state = self.ledger.newest.state
         for execution_id, execution in state.executions.items():
             if execution.status is ExecutionStatus.RUNNING:
@@ -326,7 +334,9 @@ class InvariantChecker:
                 )
 
     def check_liveness(self, calm_since: float) -> None:
-        """Check that no authorized execution or task started after the main faults needed a retry or failed."""
+        """Check that authorized executions and tasks succeeded without a retry if they started after the period of
+        heavy faults.
+        """
         history, state = self.oracle.history, self.ledger.newest.state
         history.update(self.oracle.clock())
         head = next(history.heads_since(self.oracle.clock()))

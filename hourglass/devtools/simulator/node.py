@@ -95,7 +95,9 @@ class SimulatedNode:
     fault_exposure: FaultExposure = field(default_factory=FaultExposure)
     """The injected faults that have affected this node, which the oracle takes into account."""
     inner: Any = None
-    """The production node object, set once it is ready. After a crash, it refers to the previous run until then."""
+    """The production node object, set once the node is ready. After a crash, the old object stays here until the
+    restarted node is ready.
+    """
     crash_count: int = 0
     _process: NodeRun | None = None
     _task: asyncio.Task[None] | None = None

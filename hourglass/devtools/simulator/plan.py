@@ -100,7 +100,7 @@ MAX_FAULT_DURATION_S = 40.0
 REORG_DEPTHS = (1, 1, 2, 2, 8, 64)
 """Depths of reorgs, in blocks."""
 SHALLOW_REORG_FORCE = 0.6
-"""A reorg whose `force` is below this value replaces at most two blocks."""
+"""Threshold on a fault's intensity (`force`). A reorg with a lower intensity replaces at most two blocks."""
 BRIEF_FAULT_DURATION_S = 1.0
 BRIEF_FAULT_INTERVAL_S = (4.0, 20.0)
 
@@ -120,7 +120,7 @@ class Plan:
 
     def __post_init__(self) -> None:
         if self.operators < 1 or self.aggregators < 1 or self.phases < 1:
-            raise ValueError("a simulation needs at least one operator, aggregator and phase")
+            raise ValueError("the numbers of operators, aggregators and phases must each be at least 1")
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,12 +145,17 @@ class InjectedFault:
 
 
 def seeded_random(seed: int, name: str) -> Random:
-    """Return an independent random generator for one purpose, so that its draws do not affect other generators."""
+    """Return a separate random generator for one part of the simulation, so that its draws do not affect the other
+    parts.
+    """
     return Random(int.from_bytes(sha256(f"{seed}/{name}".encode()).digest()[:8], "big"))
 
 
 def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...]:
-    """Return the seed's faults in time order. Each uses its own generator, so omitting one does not change the rest."""
+    """Return the seed's faults in time order.
+
+    Each fault has its own random generator, so omitting one fault does not change the others.
+    """
     kinds = sorted(plan.faults - PERMANENT_FAULTS - _excluded_faults(plan, seed), key=lambda kind: kind.name)
     if not kinds:
         return ()
@@ -193,9 +198,9 @@ def brief_faults(plan: Plan, seed: int) -> Iterator[InjectedFault]:
 def _excluded_faults(plan: Plan, seed: int) -> frozenset[FaultKind]:
     """Return the fault types that this seed excludes.
 
-    Losing a journaled signature is safe only if the signed attempt is final: a reorg may restart the same attempt with
-    different inputs. Where reorgs occur, `chain.confirmations` must cover their depth. Each seed therefore injects
-    either reorgs or journal loss, never both.
+    Each seed injects either reorgs or journal loss, never both, because the combination is unsafe. A reorg can restart
+    a signed attempt with different inputs, and an operator that has lost its journal would sign the attempt again. In
+    production, `chain.confirmations` must cover the depth of reorgs to prevent this.
     """
     if not (plan.faults & REORG_FAULTS and plan.faults & JOURNAL_LOSS_FAULTS):
         return frozenset()

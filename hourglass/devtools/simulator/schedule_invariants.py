@@ -59,7 +59,9 @@ class ScheduleChecker:
         return found
 
     def check_ended(self) -> None:
-        """Check that every occurrence and event has one outcome, and was paid within the limits."""
+        """Check that every scheduled occurrence and event has exactly one outcome, and that spending stayed within the
+        schedule's limits.
+        """
         for description in self.pending_starts():
             self.report_violation(f"A schedule never started an execution for {description}.")
         for address, schedule in self._creator_schedules():
@@ -155,7 +157,9 @@ class ScheduleChecker:
             yield mined
 
     def _creator_schedules(self) -> Iterator[tuple[Address, StoredSchedule]]:
-        """Yield the schedules owned by their workflow's creator. Third-party schedules carry no guarantees."""
+        """Yield the schedules that are owned by their workflow's creator. Schedules owned by third parties are not
+        checked, because nothing is guaranteed for them.
+        """
         schedules = self.ledger.newest.state.schedules
         return (
             (address, schedule)
@@ -171,7 +175,11 @@ class ScheduleChecker:
         return started
 
     def _is_event_handled(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
-        """Return True if an execution started since the event's block runs or has a result, or if no retries remain."""
+        """Return True if the event needs no further execution.
+
+        That is the case if one of its executions is running or has a result, or if no retries remain. Executions that
+        started before the event's block are ignored.
+        """
         before = self.ledger.mined(event_block - 1)
         assert before is not None
         timely = [

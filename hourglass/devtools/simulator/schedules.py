@@ -38,7 +38,9 @@ BURST_SIZE_LIMITS = (1, 1, 2, 2, 8)
 MAX_EVENTS_PER_TRANSACTION = 2
 """Maximum number of events per transaction."""
 FAKE_TRANSACTION_FORCE = 0.4
-"""Up to this `force`, a false start cites a nonexistent transaction; above it, a nonexistent log of a real one."""
+"""Threshold on a fault's intensity (`force`) that selects the kind of fake event. Up to this value, the fake event
+refers to a nonexistent transaction. Above it, the event refers to a nonexistent log of a real transaction.
+"""
 
 
 @dataclass(slots=True)

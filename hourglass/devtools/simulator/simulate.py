@@ -25,7 +25,9 @@ MIN_FAULT_PERIOD_S = 36.0
 EXECUTION_INTERVAL_S = 12.0
 """Interval between the starts of two executions."""
 CALM_SHARE = 4
-"""One in this many executions starts in the calm period and is required to complete."""
+"""The ratio of all executions to those that start in the calm period, after the heavy faults. Executions in the calm
+period must complete.
+"""
 ATTEMPTS, DEPTH = 3, 4
 """The maximum number of attempts per phase, and the length of the longest chain of dependent phases."""
 EXECUTION_TIMEOUT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
@@ -33,7 +35,9 @@ EXECUTION_TIMEOUT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
 
 
 DELIVERY_TIMEOUT_S = 900.0
-"""Time limit for all deliveries. Retries use exponential backoff, so recovery takes at most as long as the outage."""
+"""Time limit for all results to be delivered. Retries use exponential backoff, so the delay after an outage is at most
+as long as the outage itself.
+"""
 
 
 SCHEDULE_TIMEOUT_S = 900.0
@@ -189,7 +193,7 @@ async def _inject_brief_faults(world: SimulatedNetwork) -> None:
 
 
 SETTLE_S = 45.0
-"""Longer than any fault, so that every killed node runs again."""
+"""Time to wait for the network to recover. It exceeds the duration of any fault, so every killed node has restarted."""
 
 
 async def _inject_when_due(world: SimulatedNetwork, fault: InjectedFault) -> None:

@@ -40,9 +40,11 @@ EVENT_EMITTER = Address(b"\xe8" * ADDRESS_BYTES)
 WORKLOAD_PROBABILITY = 0.2
 """The probability of each workload in a seed."""
 LATEST_START_S = 110.0
-"""Latest start of a workload. Some workloads thus start in the calm period, where they must complete."""
+"""The latest time at which a workload starts. It is late enough that some workloads start after the heavy faults, and
+those workloads must complete.
+"""
 RESULT_WAIT_S = 30
-"""How long the third party waits for its upstream result."""
+"""How long the simulated third party waits for the result of the upstream execution that it started."""
 
 
 class Workload(Enum):
@@ -84,7 +86,9 @@ class Workloads:
             self._schedule(follower(), self._upstream_results())
 
     async def run(self, mined: Callable[[], None]) -> None:
-        """Start each chosen workload once, at a random time. `mined` is called whenever that mines an extra block."""
+        """Start each chosen workload once, at a random time. `mined` is called whenever a workload mines an extra
+        block.
+        """
         async with asyncio.TaskGroup() as group:
             for workload in self.chosen:
                 group.create_task(self._start(workload, self.random.uniform(0.0, LATEST_START_S), mined))

@@ -24,7 +24,7 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 ACK_WAIT_S = 30.0
-"""Redelivery after this time without an acknowledgement, as with the real consumers."""
+"""Seconds after which an unacknowledged message is redelivered, as with the real NATS consumers."""
 RECONNECT_S = 0.05
 MAX_IN_FLIGHT = 256
 """The maximum number of in-flight deliveries to one consumer, like the batch size of a NATS pull request."""
@@ -74,7 +74,7 @@ class _Durable:
     since: float
     """The event loop time at which the consumer was created."""
     last: float | None = None
-    """When the consumer last took a message."""
+    """The time at which the consumer last received a message."""
     notes: MetadataProvider = dict
     listeners: set[object] = field(default_factory=set)
     """One marker for each connection that waits for messages."""
@@ -199,7 +199,7 @@ class MemoryBus:
     _streams: dict[str, StreamSpec] = field(default_factory=dict)
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
-        """Create or update these streams, and remember them."""
+        """Create or update these streams, and remember them so that they can be recreated."""
         self._streams.update({stream.name: stream for stream in streams})
         await self._wait_until(self._is_linked)
         self._make_streams()
@@ -208,7 +208,7 @@ class MemoryBus:
         """Raise BusError unless the hub is reachable and can store messages."""
         await self.ensure_streams(streams)
         if self.hub.full:
-            raise BusError(Reason.BUS_FULL, "the hub's disk is full")
+            raise BusError(Reason.BUS_FULL, "the fake bus server's disk is full")
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
         """Publish a message and wait for the stream's acknowledgement. Raises BusError on failure."""
@@ -218,7 +218,9 @@ class MemoryBus:
         if stream is None:
             raise BusError(Reason.BUS_UNREACHABLE, f"no stream accepts {subject}")
         if len(data) > stream.spec.max_message_bytes:
-            raise BusError(Reason.OVERSIZED, f"{len(data)} bytes on {subject}.")
+            raise BusError(
+                Reason.OVERSIZED, f"The message on {subject} is too large: it has {len(data)} bytes."
+            )
         self._store(stream, subject, data, traceparent)
         await self._wait_until(lambda: self.link.can_receive)
 
@@ -375,8 +377,8 @@ class MemoryBus:
                     await asyncio.sleep(RECONNECT_S)
         except TimeoutError as error:
             if self.hub.up and self.hub.full:
-                raise BusError(Reason.BUS_FULL, "the hub's disk is full") from error
-            raise BusError(Reason.BUS_UNREACHABLE, "the hub does not answer") from error
+                raise BusError(Reason.BUS_FULL, "the fake bus server's disk is full") from error
+            raise BusError(Reason.BUS_UNREACHABLE, "the fake bus server did not respond") from error
 
     def _make_streams(self) -> None:
         for name, spec in self._streams.items():

@@ -37,7 +37,9 @@ from messages.wire import Message
 INITIAL_MUTATIONS = 2
 """Number of mutated requests sent for a new slot, before any honest request."""
 REPEAT_ATTACK_PROBABILITY = 0.4
-"""Probability per pass of attacking an open slot again. It is divided by the square of the attacks so far."""
+"""Base probability of attacking an open slot again in each pass over the slots. It is divided by the square of the
+number of earlier attacks on that slot.
+"""
 LATE_ATTACK_PROBABILITY = 0.05
 """Probability per pass of attacking a previously attacked slot, which may have closed."""
 ATTACK_INTERVAL_RANGE_S = (0.2, 6.0)
@@ -61,7 +63,7 @@ class ByzantineAggregator:
     trace: Callable[[str], None]
     clock: Callable[[], float]
     report_request: Callable[[PhaseRequest], ReportRequest | None] = lambda _: None
-    """Builds the request for a phase's report, whether or not the phase has a final result."""
+    """Builds the request for a phase's cross-chain report, even if the phase has no final result."""
     withholds: bool = field(init=False)
     """True if the aggregator withholds all submissions, which forces a failover to an honest aggregator."""
     _attacked: dict[tuple[ObservationSlot, bool], PhaseRequest] = field(default_factory=dict)
@@ -154,7 +156,7 @@ class ByzantineAggregator:
                 self.hub.store(PHASES.name, subject, data)
 
     def _follow_ups(self, target: Target) -> Iterator[Message]:
-        """Yield the proposals, report requests and tick certificates that the collected signatures make possible."""
+        """Yield the proposals, report requests and tick certificates that can be built from the collected signatures."""
         if (proposal := self._proposal(target)) is not None:
             yield proposal
         if (report := self.report_request(target.request)) is not None:
@@ -181,7 +183,7 @@ class ByzantineAggregator:
         )
 
     def _own_round(self, target: Target) -> Slot:
-        """Return the slot of the next round in which this aggregator proposes, from the current one on."""
+        """Return the slot of the earliest current or future round that this aggregator leads."""
         aggregators, slot = self.coalition.ledger.newest.state.aggregators, target.request.slot
         first = round_at(self.clock() - target.opened_at, target.length_s)
         if target.request.certified is not None:
@@ -210,7 +212,9 @@ class ByzantineAggregator:
         return coalition.resign(proposal)
 
     def _submit(self, target: Target) -> None:
-        """Submit any claim about this phase or task that has a quorum, in any round or tick."""
+        """Submit a randomly chosen result for this phase or task that has a quorum of signatures, from any round or
+        tick.
+        """
         slot = target.request.slot
         claims = self.coalition.certifiable_claims(slot.execution_id, slot.phase_index, target.threshold)
         if not claims:

@@ -26,7 +26,8 @@ class Target(NamedTuple):
     opened_at: int
     """Start time of the slot's first round."""
     length_s: int
-    """The phase timeout or tick interval from which the length of the slot's rounds is derived."""
+    """The phase's timeout or tick interval, in seconds. The duration of the slot's rounds is derived from this value.
+    """
     series: TickSchedule | None = None
     """The tick schedule, if the slot covers a whole CONTINUOUS attempt."""
 

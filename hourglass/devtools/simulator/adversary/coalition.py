@@ -1,4 +1,7 @@
-"""The Byzantine nodes' pooled keys and the honest signatures they have seen. They never hold an honest node's key."""
+"""State shared by the Byzantine nodes: their pooled keys, and the honest signatures that they have seen.
+
+Byzantine nodes never hold an honest node's key.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -58,7 +61,7 @@ RESIGN_PROBABILITY = 0.85
 
 
 class Claim(NamedTuple):
-    """Everything that an attestation signs."""
+    """All fields that an attestation's signature covers."""
 
     slot: Slot
     operator_set: OperatorSetId
@@ -68,7 +71,7 @@ class Claim(NamedTuple):
 
     @classmethod
     def of(cls, signed: Attestation) -> "Claim":
-        """Return the attestation's claim."""
+        """Return the signed fields of an attestation as a `Claim`."""
         terms = signed.operator_set, signed.inputs_hash, signed.reference_timestamp
         return cls(signed.slot, *terms, signed.result)
 
@@ -240,7 +243,10 @@ class Coalition:
     def _claim(
         self, execution_id: ExecutionId, index: PhaseIndex, round: Round, result: bytes
     ) -> Claim | None:
-        """Build a claim for this result, using the phase's on-chain parameters or, if not started, speculative ones."""
+        """Build a `Claim` for this result from the phase's on-chain parameters.
+
+        If the phase has not started, its speculative parameters are used.
+        """
         execution, machine_settings = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
         started = None if execution is None else execution.phase(index).started
         if started is not None:

@@ -213,7 +213,7 @@ class Mutator:
 
 
 def _empty(layout: Layout, value: Any) -> Any:
-    """Return the zero value. For a choice, `value` selects the option."""
+    """Return the empty or zero value of a layout. If the layout is a `Choice`, use the option that matches `value`."""
     match layout:
         case Integer():
             return 0

@@ -99,7 +99,11 @@ class ByzantineOperator:
         )
 
     def _shift_signature(self, signed: Attestation) -> Attestation:
-        """Return σ + X, or σ − X for every second operator: the sum of two such signatures is valid."""
+        """Return the attestation with a curve point X added to its BLS signature, or subtracted for every second
+        operator.
+
+        Each altered signature is invalid on its own, but the two offsets cancel in an aggregate signature.
+        """
         point = hash_to_g1(sha256(repr(tuple(signed.slot)).encode()).digest())
         shift = point if self.index % 2 else -point
         moved = default_backend().g1_sum([G1Point.from_bytes(signed.signature), shift])

@@ -11,7 +11,7 @@ Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
 Path = tuple[str, ...]
 """The field names that lead from a message to a nested field. The empty path denotes the whole message."""
 ITEM = "[]"
-"""The step in a path from a list to one of its items."""
+"""The path element that stands for any item of a list."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ def fields_of(layout: Layout, path: Path = ()) -> dict[Path, Layout]:
 
 
 def children(layout: Layout) -> Iterator[tuple[str, Layout]]:
-    """Yield the layout's direct fields; for a choice, those of all its options."""
+    """Yield the layout's direct fields. For a `Choice`, yield the fields of all its options."""
     match layout:
         case Row(names, members):
             yield from zip(names, members, strict=True)
@@ -137,7 +137,10 @@ def fits(layout: Layout, value: object) -> bool:
 
 
 def values_at(layout: Layout, value: Any, path: Path) -> Iterator[Any]:
-    """Yield the values of a field in a well-formed value: none if it is absent, several inside a list."""
+    """Yield the values found at a field path in a well-formed message.
+
+    An absent field yields nothing, and a field inside a list yields one value per item.
+    """
     if not path:
         yield value
         return

@@ -154,7 +154,10 @@ class Oracle:
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
 
     def _check_repeated(self, signed: Observation) -> str | None:
-        """Check for a second observation in a slot. Observations are not slashable, so a journal loss permits one."""
+        """Check that the operator has not signed a second, different observation in a slot.
+
+        A second observation is allowed after the operator lost its journal, because observations are not slashable.
+        """
         for earlier in self._observations[signed.slot]:
             if (
                 earlier.operator == signed.operator
@@ -237,7 +240,10 @@ class Oracle:
     def _terms(
         self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
     ) -> Iterator[AttemptParameters]:
-        """Yield an open phase's parameters or, for a pending phase, all that valid certificates could produce."""
+        """Yield the parameters with which the phase's attempt is open.
+
+        For a pending phase, yield every set of parameters with which valid certificates could start it.
+        """
         state = head.mined.state
         workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
         phases = workflow.definition.phases
@@ -503,7 +509,7 @@ def _number_of(state: ContractState, execution: ExecutionState) -> int:
 
 
 def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
-    """Return the timetable of the slot's attempt; None unless that is the latest attempt of a CONTINUOUS phase."""
+    """Return the tick timetable of the slot's attempt, or None if it is not the latest attempt of a CONTINUOUS phase."""
     execution = state.executions.get(slot.execution_id)
     started = None if execution is None else execution.phase(slot.phase_index).started
     if execution is None or started is None or started.attempt != slot.attempt:

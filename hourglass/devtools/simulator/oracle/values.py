@@ -58,7 +58,10 @@ def computed_result(name: str, payload: bytes, dependencies: Mapping[str, bytes 
 
 
 def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int) -> bytes:
-    """Return the first bytes of a tick's value: a stream's timestamp, or the flag that the series continues."""
+    """Return the expected prefix of a tick's encoded value.
+
+    For a stream, the prefix holds the tick's timestamp. For a series, it is the flag that means the series continues.
+    """
     return b"\2" + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else b"\0"
 
 
@@ -76,5 +79,7 @@ def claimed_ticks(
     total, count, stopped, bitmap, values = abi.decode(SERIES_ABI, result)
     numbers = [bit + 1 for bit in range(bitmap.bit_length()) if bitmap >> bit & 1]
     if stopped or count != len(numbers):
-        raise ValueError("the series is stopped, or its count differs from its bitmap")
+        raise ValueError(
+            "the series result is marked as stopped early, or its tick count does not match its bitmap"
+        )
     return total, {tick: b"\0" + value for tick, value in zip(numbers, values, strict=True)}

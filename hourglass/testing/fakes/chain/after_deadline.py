@@ -40,10 +40,10 @@ def after_deadline(
 
 
 def _may_be_unmet(definition: PhaseDefinition, phase: PhaseState, is_met: bool) -> bool:
-    """Return True if the contract must treat the phase's condition as possibly unmet.
+    """Return True if the contract cannot be sure that the phase's condition was met.
 
-    Earlier results and source triggers are on-chain. For other conditions, the contract cannot know what operators
-    observed.
+    The contract can verify conditions on earlier results and on trigger sources, because both are on-chain. It cannot
+    know what operators observed for any other condition.
     """
     if definition.phase_type is not PhaseType.CONDITIONAL:
         return False

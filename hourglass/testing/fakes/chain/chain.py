@@ -51,7 +51,7 @@ from hourglass.workflow.identifiers import (
 PRIORITY_FEE_WEI = 10**9
 START_BLOCK = BlockNumber(0)
 FINALITY_BLOCKS = 64
-"""Two epochs, as on anvil."""
+"""Number of blocks after which a block is final: two epochs, as on anvil."""
 
 RequestHook = Callable[[str], Awaitable[None]]
 """A fault-injection hook, called with the method name before each request. The hook may sleep or raise ChainError."""
@@ -205,8 +205,8 @@ class MemoryChain:
     ) -> tuple[PhaseView, ...] | None:
         """Simulate submitting the certified results, and return the phases' states.
 
-        The phases in `before` are read before the simulation, and those in `indices` after. Returns None without batch
-        support.
+        The phases in `before` are read before the simulation, and the phases in `indices` are read after it. Returns
+        None if the state machine does not support batches.
         """
         await self.before("phases_after")
         if not self.ledger.supports_batches:
@@ -228,8 +228,9 @@ class MemoryChain:
         )
 
     def beside(self, state_machine: Address) -> "MemoryChain":
-        """Return this endpoint. Raises ChainError(CONTRACT_MISSING) for any address but the ledger's only state
-        machine.
+        """Return the client for the given state machine, which is always this endpoint.
+
+        The fake has only one state machine, so any other address raises ChainError(CONTRACT_MISSING).
         """
         if state_machine != self.state_machine:
             raise ChainError(Reason.CONTRACT_MISSING, f"There is no state machine at {state_machine}.")
@@ -238,7 +239,7 @@ class MemoryChain:
     async def logs_matching(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Events of the state machine and of `Deliveries`, and those of other contracts that a test added."""
+        """Return matching logs from the state machine, from `Deliveries`, and from events that a test added."""
         await self.before("logs_matching")
         logs = (log for block in self._visible_blocks(first, last) for log in self._logs_of(block, emitter))
         return tuple(log for log in logs if matches(log.topics, topics))
@@ -258,11 +259,13 @@ class MemoryChain:
         return tuple(sorted(logs, key=lambda log: log.log_index))
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
-        """Like `call_at`, at the visible head."""
+        """Call a contract at the latest block that this endpoint sees."""
         return await self.call_at(to, data, self._visible_head.header)
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at a block. `Reports` uses that block's state, while mock contracts ignore the block."""
+        """Call a contract at a block. The fake `Reports` contract uses that block's state; mock contracts ignore the
+        block.
+        """
         await self.before("call_at")
         mined = self._require_block(block)
         if to == REPORTS and self.ledger.remote_consumers:
@@ -402,7 +405,9 @@ class MemoryChain:
     def _require_block(self, block: Block) -> MinedBlock:
         found = next(self._visible_blocks(block.number, block.number), None)
         if found is None or found.header.hash != block.hash:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"No block 0x{block.hash.hex()}.")
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED, f"The endpoint has no block with hash 0x{block.hash.hex()}."
+            )
         return found
 
     def _logs_of(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:

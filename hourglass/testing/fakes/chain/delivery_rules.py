@@ -42,7 +42,7 @@ class DeliveriesReverted(RevertedError):
 
 
 def gas_needed(consumer: Consumer) -> int:
-    """The gas that must be left at the call, so that the consumer gets its full allowance."""
+    """Return the gas that must remain when the consumer is called, so that the consumer gets its full gas limit."""
     return consumer.gas_limit * 64 // 63 + GAS_RESERVE
 
 

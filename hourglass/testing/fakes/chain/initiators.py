@@ -20,11 +20,14 @@ class MemoryInitiators:
         return account if schedule is None else schedule.owner
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
-        """Return False: creators cannot name starters here."""
+        """Return False, because the fake chain does not let creators authorize other accounts to start executions."""
         return False
 
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
-        """Return the event's latest starter or the zero address; None if the account is not an event schedule."""
+        """Return the account that last started an execution for the event, or the zero address if none did.
+
+        Returns None if the given account is not an event schedule.
+        """
         record = (await self.chain.newest()).state.schedules.get(schedule)
         if record is None or not isinstance(record.kind, EventScheduleState):
             return None
@@ -32,9 +35,9 @@ class MemoryInitiators:
         return ZERO_ADDRESS if start is None else start.starter
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
-        """Return False: executions are free here."""
+        """Return False, because the fake chain charges no execution fees."""
         return False
 
     async def pays_for_deliveries(self, creator: Address) -> bool:
-        """Return False: gas is not reimbursed here."""
+        """Return False, because the fake chain does not reimburse delivery gas."""
         return False

@@ -50,7 +50,7 @@ from hourglass.workflow.identifiers import (
 
 GENESIS_TIME = ChainTime(1_700_000_000)
 BLOCK_TIME_S = 1
-"""The default time between two blocks: timestamps strictly rise."""
+"""The default number of seconds between two blocks. Block timestamps must strictly increase."""
 GAS_USED = 250_000
 """The gas that every transaction uses, since the fake does not meter gas."""
 BASE_FEE_WEI = 10**9
@@ -168,7 +168,9 @@ class Ledger:
     def submit(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Accept a transaction. Raises ChainError(NONCE_USED | FEE_TOO_LOW | REPLACEMENT_UNDERPRICED) as nodes do."""
         if plan.nonce < self.newest.nonces.get(account.address, 0):
-            raise ChainError(Reason.NONCE_USED, f"The transaction's nonce is {plan.nonce}.")
+            raise ChainError(
+                Reason.NONCE_USED, f"The transaction's nonce {plan.nonce} has already been used."
+            )
         if plan.max_fee_per_gas_wei < self.base_fee_wei:
             raise ChainError(Reason.FEE_TOO_LOW, "The transaction's maximum fee is below the base fee.")
         self._submitted_count += 1
@@ -409,7 +411,9 @@ class Ledger:
         return min(plan.max_fee_per_gas_wei, self.base_fee_wei + plan.max_priority_fee_per_gas_wei)
 
     def _refunded_price(self, plan: TransactionPlan) -> int:
-        """Return the gas price at which contracts reimburse a transaction. Only a small priority fee is reimbursed."""
+        """Return the gas price at which contracts reimburse a transaction. The reimbursed priority fee is capped at a
+        small value.
+        """
         return min(self._effective_gas_price(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
 
     def _hash(self, parts: bytes, timestamp: int) -> bytes:

@@ -94,18 +94,19 @@ class ContractState:
     """The accounts that may trigger phases of any workflow. A workflow may authorize additional accounts."""
     paused: bool = False
     bn254_end: ChainTime = ChainTime(0)
-    """The last second at which BN254 keys are accepted; 0: no end."""
+    """The last timestamp at which BN254 keys are accepted. 0 means that they are always accepted."""
     max_table_age_s: int = 0
-    """The age at which tables expire; 0: never, as on every local network."""
+    """The age in seconds at which operator tables expire. 0 means that they never expire, as on all local networks."""
     workflows: Mapping[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     hash_only: Mapping[WorkflowId, frozenset[PhaseIndex]] = field(default_factory=dict)
-    """Phases whose results beyond 32 bytes are stored as hashes only."""
+    """The phases that store only a hash for any result longer than 32 bytes."""
     versions: Mapping[tuple[Address, str], int] = field(default_factory=dict)
     executions: Mapping[ExecutionId, ExecutionState] = field(default_factory=dict)
     execution_periods: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
     attempt_starts: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
     tables: Mapping[OperatorSetId, tuple[AnyTable, ...]] = field(default_factory=dict)
-    """Each operator set's tables, oldest first. New phases pin the latest table, whose staleness limit applies to all.
+    """Each operator set's tables, oldest first. New phases use the latest table. The latest table's staleness limit
+    applies to all of the set's tables.
     """
     tasks: Mapping[TaskHash, StoredTask] = field(default_factory=dict)
     """The mailbox's tasks, in the order of their creation."""
@@ -208,7 +209,10 @@ def verified_weights(
     now: ChainTime,
     backend: Backend,
 ) -> tuple[Sequence[StakeWeight], Sequence[StakeWeight]]:
-    """Signed and total weights, as the verifier returns them. Raises RevertedError where it reverts."""
+    """Return the signed and total stake weights, as the certificate verifier does.
+
+    Raises RevertedError where the real verifier would revert.
+    """
     table = state.table(operator_set, certificate.reference_timestamp)
     if table is None:
         raise revert_error("ReferenceTimestampDoesNotExist")
@@ -228,7 +232,10 @@ def verified_weights(
 def require_quorum(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> None:
-    """Raise RevertedError unless signed stake meets the threshold in each weight type and is positive in the first."""
+    """Raise RevertedError unless the signed stake reaches the threshold for every stake weight type.
+
+    The signed stake of the first weight type must also be greater than zero.
+    """
     if signed[0] == 0:
         raise revert_error("NoStakeSigned")
     for column, (signed_weight, total_weight) in enumerate(zip(signed, total, strict=True)):

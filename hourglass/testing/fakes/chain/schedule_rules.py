@@ -133,7 +133,7 @@ class ScheduleCall:
                 raise ValueError(f"the in-memory fake of a schedule does not implement {function}")
 
     def _begin(self) -> None:
-        """Reset the schedule to its next occurrence; earlier ones are dropped."""
+        """Activate the schedule from the current block on. Earlier occurrences and events are ignored."""
         match self._schedule.kind:
             case TimedScheduleState() as times:
                 next_at = next_occurrence_after(times.schedule, self.progress.now - 1)
@@ -196,7 +196,7 @@ class ScheduleCall:
         self._run(payload)
 
     def _restart(self, execution_id: ExecutionId) -> None:
-        """Start another execution for an event whose latest one has ended without a result."""
+        """Start a new execution for an event whose latest execution ended without a result."""
         payload, latest = self._restartable(execution_id)
         if self._is_running_after_timeouts(execution_id):
             raise revert_error("NothingToRestart", execution_id)
@@ -236,7 +236,10 @@ class ScheduleCall:
         )
 
     def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, EventStartRecord]:
-        """Return the payload and the record of an event's latest execution, which must have no result."""
+        """Return the payload and the start record of the event that started this execution.
+
+        Reverts unless the execution is the event's latest one and has no result.
+        """
         execution = self.progress.execution(execution_id)
         latest = self._events.begun.get(execution.payload)
         has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
@@ -341,7 +344,7 @@ def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...
 def _matches(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
     """Return True if a log's topics match the filter, where a zero topic is a wildcard.
 
-    The number of topics is bounded, so that one log cannot be submitted in two forms.
+    The number of topics is also checked, so that the same log cannot be submitted twice with different topic lists.
     """
     return len(topic_filter) <= len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS) and all(
         not any(expected) or expected == topic for expected, topic in zip(topic_filter, topics, strict=False)

@@ -19,7 +19,7 @@ class TimedScheduleState:
 
     schedule: Schedule
     next_at: int | None
-    """The earliest occurrence that was not started, skipped or missed; None: none is left."""
+    """The earliest occurrence that has not been started, skipped or missed. None if no occurrences remain."""
 
     def due(self, runs: int, now: int) -> NextOccurrence:
         """Return the occurrence that is due at `now`, given the number of remaining runs."""
@@ -35,7 +35,7 @@ class EventStartRecord:
     """The latest execution for the event."""
     first_started_at: int
     replaced_by: frozenset[Address] = frozenset()
-    """Aggregators that have used their one replacement for the event."""
+    """The aggregators that have replaced an execution for this event. Each aggregator may do so only once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class EventScheduleState:
 
     emitter: Address
     topics: tuple[bytes, ...]
-    """A zero topic matches any."""
+    """The log topics that an event must match. A zero topic is a wildcard."""
     since: BlockNumber
     at_least: int = 0
     """The minimum value of the first 32-byte word of the event's data."""
@@ -64,8 +64,8 @@ class StoredSchedule:
     balance_wei: int
     is_paused: bool = False
     spent_on: int = 0
-    """The day of `spent_wei`, counted since 1970."""
+    """The day to which `spent_wei` refers, in days since the Unix epoch."""
     spent_wei: int = 0
-    """The amount spent on that day."""
+    """The amount spent on the day `spent_on`, in wei."""
     last_execution: ExecutionId | None = None
     """The latest execution, tracked only if executions must not overlap."""

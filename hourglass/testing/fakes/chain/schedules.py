@@ -40,7 +40,7 @@ class MemorySchedules(LogBasedSchedules):
         return SCHEDULES
 
     async def overview(self) -> tuple[Overview, ...]:
-        """The state of schedules with fixed times, the oldest first."""
+        """Return the state of all timed schedules, oldest first."""
         return await self.list_served(for_events=False)
 
     async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
@@ -61,7 +61,10 @@ class MemorySchedules(LogBasedSchedules):
         )
 
     async def at_least(self, schedule: Address) -> int | None:
-        """Return an event schedule's minimum for the first word of event data, or None for a timed schedule."""
+        """Return the minimum value that an event schedule requires in the first word of an event's data.
+
+        Returns None for a timed schedule.
+        """
         kind = (await self.chain.newest()).state.schedules[schedule].kind
         return kind.at_least if isinstance(kind, EventScheduleState) else None
 

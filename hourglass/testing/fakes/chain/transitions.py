@@ -53,12 +53,12 @@ class CallState:
     code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
     """The consumer contracts by address."""
     gas_price_wei: int = 0
-    """The price at which the transaction's gas is refunded. Only schedules read it."""
+    """The gas price at which the transaction is reimbursed. Only the fake schedule contracts use it."""
     events: list[WorkflowEvent | ConsumerSet | Delivered | ChainLog] = field(default_factory=list)
     reverted: list[RevertedCall] = field(default_factory=list)
     """The reverted calls of a batch."""
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
-    """Other contracts by address. Only approvals call them."""
+    """Mock contracts by address. They are called only to verify approvals by contract accounts."""
 
     @property
     def now(self) -> ChainTime:
@@ -167,7 +167,7 @@ class CallState:
                 self.start_or_end(execution_id, options.fallback_phase)
 
     def advance(self, execution_id: ExecutionId) -> None:
-        """Start phases whose dependencies are done, lowest first; then complete the execution if nothing is left."""
+        """Start all phases whose dependencies are done, in index order. Complete the execution if no phases remain."""
         _, workflow = self.execution_and_workflow(execution_id, PhaseIndex(0))
         definition = workflow.definition
         while ready := startable_phases(self.execution(execution_id), definition):
