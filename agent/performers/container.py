@@ -182,7 +182,7 @@ def connect() -> aiodocker.Docker:
     except (AssertionError, ValueError) as error:
         # aiodocker raises an AssertionError without a message if it finds no Docker socket.
         message = str(error) or "no Docker socket was found and DOCKER_HOST is not set"
-        raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine is configured: {message}.") from error
+        raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine is available: {message}.") from error
 
 
 @contextmanager

@@ -487,7 +487,7 @@ def _keys(index: int) -> OperatorKeys:
 
 
 def _is_committed(seed: int, index: int) -> bool:
-    """Return True if this simulated operator enables `committed_to_judge`. Two out of every three operators enable it."""
+    """Return True if this simulated operator enables `committed_to_judge`. Two thirds of the operators enable it."""
     return (seed + index) % 3 != 0
 
 

@@ -25,7 +25,7 @@ MIN_FAULT_PERIOD_S = 36.0
 EXECUTION_INTERVAL_S = 12.0
 """Interval between the starts of two executions."""
 CALM_SHARE = 4
-"""The ratio of all executions to those that start in the calm period, after the heavy faults. Executions in the calm
+"""A fraction 1 / CALM_SHARE of the executions starts in the calm period, after the heavy faults. Executions in that
 period must complete.
 """
 ATTEMPTS, DEPTH = 3, 4

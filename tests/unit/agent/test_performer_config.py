@@ -28,12 +28,12 @@ def test_a_performer_is_at_an_address_or_in_a_container(settings: dict[str, Any]
 @pytest.mark.parametrize(
     ("settings", "wrong"),
     [
-        ({}, "use either address or container"),
-        ({"address": "a:1", "container": IMAGE}, "use either address or container"),
-        ({"command": ["./performer"]}, "use either address or container"),
-        ({"container": IMAGE, "command": ["x"]}, "takes no command"),
-        ({"container": IMAGE, "ca_file": "ca.pem"}, "and no ca_file"),
-        ({"address": "a:1", "environment": {"A": "b"}}, "only with a command"),
+        ({}, "set exactly one of `address` and `container`"),
+        ({"address": "a:1", "container": IMAGE}, "set exactly one of `address` and `container`"),
+        ({"command": ["./performer"]}, "set exactly one of `address` and `container`"),
+        ({"container": IMAGE, "command": ["x"]}, "`command` and `ca_file` cannot be set"),
+        ({"container": IMAGE, "ca_file": "ca.pem"}, "`ca_file` cannot be set together with `container`"),
+        ({"address": "a:1", "environment": {"A": "b"}}, "only together with `command`"),
         ({"container": {"image": "localhost:5000/avs/performer"}}, "tag or digest"),
         ({"address": "nowhere"}, "host:port"),
         ({"address": ":80"}, "host:port"),

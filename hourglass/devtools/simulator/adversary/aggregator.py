@@ -156,7 +156,7 @@ class ByzantineAggregator:
                 self.hub.store(PHASES.name, subject, data)
 
     def _follow_ups(self, target: Target) -> Iterator[Message]:
-        """Yield the proposals, report requests and tick certificates that can be built from the collected signatures."""
+        """Yield the proposals, report requests and tick certificates built from the collected signatures."""
         if (proposal := self._proposal(target)) is not None:
             yield proposal
         if (report := self.report_request(target.request)) is not None:

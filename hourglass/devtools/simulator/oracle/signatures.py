@@ -509,7 +509,7 @@ def _number_of(state: ContractState, execution: ExecutionState) -> int:
 
 
 def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
-    """Return the tick timetable of the slot's attempt, or None if it is not the latest attempt of a CONTINUOUS phase."""
+    """Return the tick timetable of the slot's attempt, or None if it is not a CONTINUOUS phase's latest attempt."""
     execution = state.executions.get(slot.execution_id)
     started = None if execution is None else execution.phase(slot.phase_index).started
     if execution is None or started is None or started.attempt != slot.attempt:

@@ -344,7 +344,7 @@ def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...
 def _matches(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
     """Return True if a log's topics match the filter, where a zero topic is a wildcard.
 
-    The number of topics is also checked, so that the same log cannot be submitted twice with different topic lists.
+    The number of topics is also limited, so that one log cannot be submitted in two different encodings.
     """
     return len(topic_filter) <= len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS) and all(
         not any(expected) or expected == topic for expected, topic in zip(topic_filter, topics, strict=False)
