@@ -23,8 +23,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, to_address
 
 WORD = 32
 MAX_DECODED_BYTES = 2**21
-"""Limit on how far a small encoding may expand when decoded. Offsets can point to the same bytes repeatedly, so a few
-kilobytes could otherwise expand to hundreds of megabytes.
+"""The maximum number of bytes that decoding one value may read. Offsets can point to the same bytes repeatedly, so
+without a limit a few kilobytes could decode to hundreds of megabytes.
 """
 UINT64 = "24xQ"
 UINT_FORMATS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}
@@ -51,13 +51,15 @@ class AbiType:
     encode: Callable[[Any], bytes] = field(repr=False, compare=False)
     """Encodes a value. Raises ValueError if the value does not match the type."""
     decode: Callable[..., Any] = field(repr=False, compare=False)
-    """Converts the value unpacked with `layout`. For a dynamic type, takes the data and the value's byte offset
-    instead. Raises ValueError for invalid data.
+    """A function that converts the fields unpacked with `layout` to a Python value. For a dynamic type, the function
+    takes the encoded data and the value's byte offset instead. It raises ValueError for invalid data.
     """
     layout: str = f"{WORD}s"
     """The `struct` format of the value's head, such as "24xQ" for a uint64."""
     padding_mask: int = 0
-    """A mask of the padding bits in the value's head, which must be zero and which `struct` skips."""
+    """A bit mask of the padding in the value's head. The decoder checks that these bits are zero, because `struct`
+    skips them.
+    """
     size: int = WORD
     """The size of the value's head in bytes."""
     is_dynamic: bool = False
@@ -159,7 +161,7 @@ def _parse_type_at(text: str, offset: int) -> tuple[AbiType, int]:
     if text[offset : offset + 1] == "(":
         components, offset = _parse_parameter_list(text, offset)
         if not components:
-            raise ValueError("a tuple has at least one value")
+            raise ValueError("a tuple type must have at least one component, got ()")
         abi_type = _tuple_type(tuple(part for part, _ in components))
     else:
         name_match = ELEMENTARY_TYPE_PATTERN.match(text, offset)
@@ -168,7 +170,7 @@ def _parse_type_at(text: str, offset: int) -> tuple[AbiType, int]:
         abi_type, offset = _elementary_type(name_match), name_match.end()
     while (brackets := ARRAY_SUFFIX_PATTERN.match(text, offset)) is not None:
         if brackets[1] and not int(brackets[1]):
-            raise ValueError("an array has at least one item")
+            raise ValueError("a fixed-size array type must have at least one item, got length 0")
         abi_type, offset = _array_type(abi_type, int(brackets[1]) if brackets[1] else None), brackets.end()
     return abi_type, offset
 
@@ -197,10 +199,13 @@ class _BudgetedData(bytes):
     def consume(self, end: int, size: int) -> None:
         """Charge `size` bytes to the budget. Raises ValueError if `end` is out of bounds or the budget is exceeded."""
         if end > len(self):
-            raise ValueError("the data is incomplete")
+            raise ValueError("the ABI data is truncated")
         self.remaining_bytes -= size
         if self.remaining_bytes < 0:
-            raise ValueError("the data's offsets share too many bytes")
+            raise ValueError(
+                "the ABI data expands too much when decoded, because its offsets point to the same bytes "
+                "repeatedly"
+            )
 
 
 def _tuple_type(parts: tuple[AbiType, ...]) -> AbiType:
@@ -230,7 +235,7 @@ def _tuple_type(parts: tuple[AbiType, ...]) -> AbiType:
             data.consume(offset + size, size)
         heads = data[offset : offset + size]
         if len(heads) < size:
-            raise ValueError("the data is incomplete")
+            raise ValueError("the ABI data is truncated")
         if int.from_bytes(heads) & unused:
             raise _type_mismatch_error(name, heads)
         values = list(layout.unpack(heads))
@@ -271,7 +276,7 @@ def _array_type(item: AbiType, length: int | None) -> AbiType:
             data.consume(offset + size, size)
         heads = data[offset : offset + size]
         if len(heads) < size:
-            raise ValueError("the data is incomplete")
+            raise ValueError("the ABI data is truncated")
         if item.padding_mask and int.from_bytes(heads) & int.from_bytes(
             item.padding_mask.to_bytes(item.size) * count
         ):
@@ -300,7 +305,7 @@ def _compile_struct(heads: Iterable[str]) -> Struct:
     try:
         return Struct(">" + "".join(heads))
     except StructError as error:
-        raise ValueError("no memory can hold a value of this type") from error
+        raise ValueError("the ABI type is too large to fit in memory") from error
 
 
 def _bit_mask(first: int, end: int) -> int:

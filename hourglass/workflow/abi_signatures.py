@@ -119,7 +119,9 @@ class EventSignature:
         marked = tuple(parameter.type for parameter in self.arguments if parameter.is_indexed)
         types = marked or tuple(parameter.type for parameter in self.arguments)
         if len(filters) > len(types):
-            raise ValueError(f"{self.signature} has {len(types)} arguments to filter by, not {len(filters)}")
+            raise ValueError(
+                f"too many filters: {self.signature} has {len(types)} arguments to filter by, got {len(filters)}"
+            )
         try:
             topics = [
                 None if value is None else _encode_topic(kind, value)
@@ -135,7 +137,7 @@ class EventSignature:
         If no parameter is marked `indexed`, the first three are treated as indexed.
         """
         if len(arguments) != len(self.arguments):
-            raise ValueError(f"{self.signature} has {len(self.arguments)} arguments, not {len(arguments)}")
+            raise ValueError(f"{self.signature} takes {len(self.arguments)} arguments, got {len(arguments)}")
         is_marked = any(parameter.is_indexed for parameter in self.arguments)
         rows = [
             (parameter.type, value, parameter.is_indexed if is_marked else position < MAX_INDEXED)
@@ -148,11 +150,13 @@ class EventSignature:
         )
 
     def args(self, topics: Sequence[bytes], data: bytes) -> tuple[Any, ...]:
-        """Decode a log's arguments. If no parameter is marked `indexed`, the topics map to the leading parameters.
+        """Decode a log's arguments.
 
-        Indexed strings, arrays and tuples are returned as hashes. Raises ValueError for a log of another event. Also
-        raises ValueError if the mapping would index a non-address parameter but not a later address, which is almost
-        always wrong.
+        If no parameter is marked `indexed`, the leading parameters are assumed to be the indexed ones. Indexed strings,
+        arrays and tuples are returned as hashes.
+
+        Raises ValueError if the log belongs to another event, or if that assumption is probably wrong: it would treat a
+        non-address parameter as indexed and a later address parameter as not indexed.
         """
         if not topics or topics[0] != self.topic:
             raise ValueError(f"{self.signature!r} is not the signature of this event")
@@ -163,11 +167,14 @@ class EventSignature:
             indexed = [position < count for position in range(len(self.arguments))]
             if "address" in types[count:] and set(types[:count]) - {"address"}:
                 raise ValueError(
-                    f"{self.signature} has {count} indexed arguments, and does not say which: write `indexed` after "
-                    "their types"
+                    f"the log has {count} indexed arguments, but the signature {self.signature} does not say which: "
+                    "write `indexed` after their types"
                 )
         if sum(indexed) != count:
-            raise ValueError(f"this event has {count} indexed arguments: write `indexed` after their types")
+            raise ValueError(
+                f"this event has {count} indexed arguments, which does not match the signature: write `indexed` "
+                "after their types"
+            )
         data_values = iter(
             _decode_for_handlers(
                 [kind for kind, is_indexed in zip(types, indexed, strict=True) if not is_indexed], data
@@ -208,7 +215,7 @@ def _encode_topic(name: str, value: Any) -> bytes:
     if name in ("string", "bytes"):
         return bytes(keccak(value.encode() if isinstance(value, str) else value))
     if _is_hashed(name):
-        raise ValueError(f"values of type {name} can't be filtered: the log only has their hash")
+        raise ValueError(f"values of type {name} can't be filtered, because the log contains only their hash")
     return encode([name], [value])
 
 
@@ -236,7 +243,7 @@ def event(text: str) -> EventSignature:
     """Parse an event signature such as "Paid(uint256,address indexed)". Raises ValueError if it is invalid."""
     name, lists = _parse_signature(text, 'an event, such as "Transfer(address,address,uint256)"')
     if len(lists) > 1:
-        raise ValueError(f"{text!r}: an event has no return types")
+        raise ValueError(f"{text!r}: an event signature must not have return types")
     return EventSignature(_signature(name, [parameter.type for parameter in lists[0]]), lists[0])
 
 

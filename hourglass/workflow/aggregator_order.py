@@ -10,8 +10,8 @@ MIN_ROUND_TIMEOUT_S = 3
 MAX_ROUND_TIMEOUT_S = 15
 ROUND_TIMEOUT_DIVISOR = 20
 ROUND_LOOK_AHEAD = 1
-"""The number of rounds ahead of its own clock for which an agent signs proposals, to tolerate a leader's clock skew. An
-attestation for a later round is invalid.
+"""How many rounds beyond the current round an agent accepts in a proposal. The margin tolerates a leader whose clock is
+ahead. An attestation for an even later round is invalid.
 """
 
 
@@ -48,10 +48,10 @@ def proposer(
     round: Round,
     tick: Tick = WHOLE_PHASE_TICK,
 ) -> Address:
-    """Return the leader, the only aggregator that may propose in this round. Raises ValueError if the list is empty.
+    """Return the round's leader, which is the only aggregator that may propose. Raises ValueError if the list is empty.
 
-    The first leader also rotates with each tick. If ticks are too short for a second round, an offline aggregator then
-    causes only its share of ticks to be missed.
+    Each tick starts with a different leader. An offline aggregator therefore causes only some ticks to be missed, even
+    if ticks are too short for failover to a second round.
     """
     if not aggregators:
         raise ValueError("the contract lists no aggregator")

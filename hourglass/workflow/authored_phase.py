@@ -75,8 +75,8 @@ class Phase(PhaseReference[T]):
     look_every_s: int | None = None
     """Seconds between operators' checks of the condition. None checks on every request from an aggregator."""
     when: When | None = None
-    """The function that computes the condition, if a definition cannot express it. `trigger_condition` is then a
-    placeholder.
+    """The function that computes the trigger condition at runtime, or None if the condition is stored on-chain. If this
+    is set, `trigger_condition` holds a placeholder.
     """
 
 
@@ -91,8 +91,8 @@ def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: i
         return None
     if mode is TriggerMode.SOURCE:
         raise DefinitionError(
-            f"{where}: `look_every` only applies to operators, but a source triggers this phase: "
-            "remove one of the two."
+            f"{where}: `look_every` only applies to conditions that operators check, but a trigger source triggers "
+            'this phase: remove `look_every` or `triggered_by="source"`.'
         )
     every_s = parse_uint32_seconds(given, f"{where}, its `look_every`")
     max_s = min(MAX_CHECK_INTERVAL_S, timeout_s)
@@ -109,7 +109,11 @@ CONDITION_CACHE_SIZE = 1_024
 
 @dataclass(frozen=True, slots=True)
 class FixedCondition:
-    """A constant condition wrapped as a `when` function, because a definition cannot express its `where` filters."""
+    """A `when` function that always returns the same condition.
+
+    It wraps a condition that has `where` filters. These filters are Python functions, so the condition cannot be stored
+    on-chain.
+    """
 
     condition: Condition
 
@@ -130,7 +134,8 @@ def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
 class ConditionCache:
     """A cache of the conditions that `when` functions returned, including their `where` filters.
 
-    An event may arrive weeks later, when the RPC endpoint may have pruned the state that `when` read.
+    The cache avoids calling `when` again for each event. An event may arrive weeks after the phase started, and by then
+    the RPC endpoint may have pruned the chain state that `when` reads.
     """
 
     _conditions: BoundedCache[tuple[object, ...], Condition] = field(

@@ -210,14 +210,16 @@ class ChainReader:
         """
         emitter, signature = to_address(contract), abi_signatures.event(event)
         if (since is None) == (within is None):
-            raise ValueError("give either `within`, a duration, or `since`, a number of blocks")
+            raise ValueError(
+                "give either `within` (a duration) or `since` (a number of blocks), but not both"
+            )
         if within is not None:
             seconds = whole_seconds(within)
             if seconds < 1:
                 raise ValueError(f"`within` must be at least 1 second, not {within!r}")
             since = await self._record_failure(self.source.blocks_within(seconds))
         if type(since) is not int or since < 1:
-            raise ValueError(f"`since` must be a number of blocks from 1, not {since!r}")
+            raise ValueError(f"`since` must be a number of blocks, at least 1, not {since!r}")
         logs = await self._record_failure(self.source.logs(emitter, signature.topics(filters), since))
         return tuple(replace(log, signature=event) for log in logs)
 
@@ -290,4 +292,7 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
         case ["blocks_within", int(seconds)]:
             return await source.blocks_within(seconds)
         case other:
-            raise ChainReadError(Reason.HANDLER_FAILED, f"{str(other)[:100]} is not a chain read.")
+            raise ChainReadError(
+                Reason.HANDLER_FAILED,
+                f"{str(other)[:100]} is not a chain read request that the agent supports.",
+            )

@@ -117,7 +117,7 @@ def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: Workfl
 
 
 def _check_condition(phase: Phase[Any], condition: Condition, definition: WorkflowDefinition) -> None:
-    """Raise DefinitionError if the condition can never hold because the value or delivery it needs does not exist."""
+    """Raise DefinitionError if the condition can never hold, because no value or delivery exists for it to check."""
     compiled = definition.phases[phase.index]
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
     if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
@@ -155,14 +155,14 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
 
 
 def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None:
-    """Raise DefinitionError if a series has so many ticks that no list value fits, so every tick would be missed."""
+    """Raise DefinitionError if a series returns lists but has too many ticks to fit even a one-item list per tick."""
     if not PLANS[compiled.phase_type].ticks or not phase.value_type.is_list:
         return
     schedule = tick_schedule_of(compiled.metadata, 0, compiled.timeout_s)
     if schedule.max_value_bytes < MIN_LIST_BYTES:
         raise DefinitionError(
-            f"phase {phase.name!r}: with {schedule.ticks} ticks each value has {schedule.max_value_bytes} bytes, "
-            "too few for a list: use fewer ticks, or return an int."
+            f"phase {phase.name!r}: with {schedule.ticks} ticks, each value is limited to "
+            f"{schedule.max_value_bytes} bytes, too few for a list: use fewer ticks, or return an int."
         )
 
 
@@ -171,8 +171,8 @@ def _check_values_per_second(definition: WorkflowDefinition) -> None:
     per_s = sum(Fraction(1, stream.interval_s) for stream in streams)
     if per_s > MAX_VALUES_PER_S:
         raise DefinitionError(
-            f"its streams have {float(per_s):g} values a second, and {MAX_VALUES_PER_S} are allowed: give them a "
-            "longer `interval`, or have one stream return a list."
+            f"the workflow's streams produce {float(per_s):g} values a second, but at most {MAX_VALUES_PER_S} are "
+            "allowed: give them a longer `interval`, or have one stream return a list."
         )
 
 

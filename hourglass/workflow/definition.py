@@ -86,14 +86,14 @@ class Consumer:
     chain_id: int | None = None
     """The ID of the destination chain, or None for the workflow's own chain."""
     confirmations: int | None = None
-    """For a consumer on another chain, the confirmations that a result needs before it is reported there, because a
-    delivery cannot be undone after a source chain reorg. None waits for finality, except on a local network.
+    """The number of confirmations that a result needs before it is delivered to a consumer on another chain. The wait
+    matters because a source chain reorg cannot undo a delivery. None waits for finality, except on a local network.
     """
 
 
 STREAM_PREFIX = "keep=latest "
-"""The prefix of the reducer name that marks a CONTINUOUS phase's metadata as a stream. The contract ignores the name
-and sees `updates` = 1, because the result holds one value.
+"""The reducer name prefix that marks a CONTINUOUS phase as a stream in the phase's metadata. The contract ignores the
+reducer name, and treats a stream as a series with one update.
 """
 
 
@@ -236,10 +236,14 @@ class RegisteredWorkflow:
 
 MAX_PAYLOAD_BYTES = 8_192
 MAX_STORED_RESULT_BYTES = 4_096
-"""A longer result is stored as a hash, and its bytes are available from the `PhaseCompleted` event."""
+"""The maximum size of a result that the contract stores in full. For a longer result it stores the hash, and the bytes
+are available from the `PhaseCompleted` event.
+"""
 MAX_RESULT_BYTES = 16_384
-"""A 1 MiB message must hold the results of 63 dependencies, a payload and trigger data."""
+"""The maximum size of a phase result, chosen so that a 1 MiB message can hold 63 dependency results, a payload and
+trigger data.
+"""
 MAX_OBSERVATION_BYTES = 896
-"""A 1 MiB message must hold a proposal with 1,024 observations."""
+"""The maximum size of an observation, chosen so that a 1 MiB message can hold a proposal with 1,024 observations."""
 MAX_TRIGGER_DATA_BYTES = 4_096
 MAX_PHASES = 64

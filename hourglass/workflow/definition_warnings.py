@@ -263,7 +263,9 @@ def _warn_non_numeric_comparison(
 def _warn_skipped_if_slow(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
-    """Warn if a slow handler would cause a skip, because the contract cannot tell which result is being compared."""
+    """Warn if a phase could be skipped only because its handler is slow. This happens when the contract cannot tell
+    which result the condition compares.
+    """
     if not phase_definition.options.skip_if_unmet or not _compares_first_dependency(phase, phase_definition):
         return
     if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaf_conditions(phase_definition)):

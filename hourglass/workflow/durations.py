@@ -45,7 +45,7 @@ def whole_seconds(duration: object) -> int:
     """Like `parse_duration`, but also raises ValueError for a fraction of a second."""
     seconds = parse_duration(duration)
     if seconds.denominator != 1:
-        raise ValueError("expected whole seconds")
+        raise ValueError("expected whole seconds, got a fraction of a second")
     return int(seconds)
 
 

@@ -22,7 +22,9 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_REWIND_BLOCKS = 256
-"""The minimum reorg depth that event followers can undo. `block_time.MAX_REWIND_SPAN` is deeper on fast chains."""
+"""The minimum reorg depth, in blocks, that event followers can undo. On fast chains, `block_time.MAX_REWIND_SPAN`
+allows more blocks.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -175,10 +175,12 @@ def apply(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionS
     match event:
         case WorkflowExecutionStarted(execution_id, workflow_id, initiator, payload):
             if execution is not None:
-                raise IllegalTransitionError(f"execution {execution_id.hex()} starts twice")
+                raise IllegalTransitionError(f"execution {execution_id.hex()} has a second start event")
             return ExecutionState(execution_id, workflow_id, initiator, payload)
         case _ if execution is None:
-            raise IllegalTransitionError(f"execution {event.execution_id.hex()} never started")
+            raise IllegalTransitionError(
+                f"received an event for execution {event.execution_id.hex()}, which never started"
+            )
         case WorkflowCompleted():
             return _end_execution(execution, ExecutionStatus.COMPLETED)
         case WorkflowFailed():
@@ -219,7 +221,7 @@ def _apply_phase_event(phase: PhaseState, event: PhaseEvent) -> PhaseState:
             return _transition_phase(phase, event, PhaseStatus.ACTIVE, started=event)
         case ConditionalTriggerActivated(data=data, inputs_hash=inputs):
             if phase.started is None:
-                raise IllegalTransitionError(f"phase {event.phase_index} is triggered before it started")
+                raise IllegalTransitionError(f"phase {event.phase_index} was triggered before it started")
             started = replace(phase.started, inputs_hash=inputs, waiting=False)
             return _transition_phase(phase, event, PhaseStatus.ACTIVE, started=started, trigger_data=data)
         case PhaseCompleted():
@@ -247,7 +249,7 @@ def _transition_phase(
 ) -> PhaseState:
     if status not in TRANSITIONS[phase.status] or phase.given_up or phase.fallback is not None:
         raise IllegalTransitionError(
-            f"phase {event.phase_index} goes from {phase.status.name} to {status.name}"
+            f"phase {event.phase_index} cannot change from {phase.status.name} to {status.name}"
         )
     return PhaseState(
         status,
@@ -260,15 +262,20 @@ def _transition_phase(
 def _record_failure_outcome(phase: PhaseState, event: PhaseEvent, **changes: object) -> PhaseState:
     """Record the outcome of a failed phase's failure policy, once, without changing the phase's status."""
     if phase.status not in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED):
-        raise IllegalTransitionError(f"phase {event.phase_index} is given up while {phase.status.name}")
+        raise IllegalTransitionError(
+            f"cannot apply the failure policy of phase {event.phase_index}, because its status is "
+            f"{phase.status.name}"
+        )
     if phase.given_up or phase.fallback is not None:
-        raise IllegalTransitionError(f"phase {event.phase_index} is given up twice")
+        raise IllegalTransitionError(f"the failure policy of phase {event.phase_index} was already applied")
     return replace(phase, **changes)  # type: ignore[arg-type]
 
 
 def _end_execution(execution: ExecutionState, status: ExecutionStatus) -> ExecutionState:
     if status not in EXECUTION_TRANSITIONS[execution.status]:
-        raise IllegalTransitionError(f"an execution goes from {execution.status.name} to {status.name}")
+        raise IllegalTransitionError(
+            f"an execution cannot change from {execution.status.name} to {status.name}"
+        )
     return _copy_with(execution, status, execution.phases)
 
 

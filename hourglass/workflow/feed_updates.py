@@ -66,11 +66,11 @@ def moved_by(share: str, *, or_older_than: Duration) -> UpdateRule:
         ```
     """
     if not PERCENT.fullmatch(str(share)):
-        raise DefinitionError(f'moved_by: write the share as "0.5%", not {share!r}.')
+        raise DefinitionError(f'moved_by: `share` must be a percentage such as "0.5%", not {share!r}.')
     deviation = parse_threshold(share, "moved_by")
     heartbeat_s = parse_seconds(or_older_than, "moved_by", "`or_older_than`")
     if deviation > FULL_BPS:
-        raise DefinitionError(f"moved_by: the share is up to 100%, not {share}.")
+        raise DefinitionError(f"moved_by: `share` must be at most 100%, not {share}.")
     if not 1 <= heartbeat_s <= MAX_HEARTBEAT_S:
-        raise DefinitionError(f"moved_by: `or_older_than` is 1 s to 7 days, not {heartbeat_s} s.")
+        raise DefinitionError(f"moved_by: `or_older_than` must be 1 s to 7 days, not {heartbeat_s} s.")
     return UpdateRule(deviation, heartbeat_s)

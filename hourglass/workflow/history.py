@@ -166,7 +166,7 @@ class History:
     is_backfilled: bool = True
     """True if the backfill is complete. Otherwise events may belong to executions whose start has not been read."""
     unread: dict[ExecutionId, dict[PhaseIndex, PhaseStarted]] = field(default_factory=dict)
-    """The open attempts of executions whose start event has not been read."""
+    """The open attempts of executions whose start event has not been backfilled yet."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
     _attempts_from_state: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)

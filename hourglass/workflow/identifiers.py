@@ -28,7 +28,9 @@ ChainTime = NewType("ChainTime", int)
 """A block timestamp in Unix seconds. All deadlines use this clock."""
 BlockNumber = NewType("BlockNumber", int)
 SETTLED_DEPTH = 64
-"""The minimum depth at which reading blocks by number is safe. `block_time.SETTLED_SPAN` is deeper on fast chains."""
+"""The minimum number of blocks below the head at which a block is considered safe from reorgs. On fast chains,
+`block_time.SETTLED_SPAN` requires more blocks.
+"""
 BasisPoints = NewType("BasisPoints", int)
 """A share in hundredths of a percent, from 0 to 10,000."""
 StakeWeight = NewType("StakeWeight", int)
@@ -56,7 +58,7 @@ class Address(bytes):
     def __new__(cls, raw: bytes) -> "Address":
         """Create an address from 20 bytes. Raises ValueError for any other length."""
         if len(raw) != ADDRESS_BYTES:
-            raise ValueError(f"an address has {ADDRESS_BYTES} bytes, not {len(raw)}")
+            raise ValueError(f"an address must have {ADDRESS_BYTES} bytes, not {len(raw)}")
         return super().__new__(cls, raw)
 
     @classmethod
@@ -76,7 +78,7 @@ class Address(bytes):
         if isinstance(text, cls):
             return text
         if not isinstance(text, str) or not text.startswith(("0x", "0X")):
-            raise ValueError(f"an address starts with 0x: {text!r}")
+            raise ValueError(f"an address must start with 0x, got {text!r}")
         return _from_digits(text[2:])
 
     def __str__(self) -> str:
@@ -134,7 +136,7 @@ class OperatorSetId(tuple[Address, int]):
     def __new__(cls, avs: Address, number: int) -> "OperatorSetId":
         """Create an operator set ID. Raises ValueError unless `number` fits in a uint32."""
         if not 0 <= number < 2**32:
-            raise ValueError(f"an operator set's number is a uint32: {number}")
+            raise ValueError(f"an operator set's number must fit in a uint32, got {number}")
         return super().__new__(cls, (avs, number))
 
     def __getnewargs__(self) -> tuple[Address, int]:

@@ -55,7 +55,7 @@ def merkle_proof(values: Iterable[bytes], value: bytes) -> tuple[bytes, ...]:
     try:
         index = tree.index(_leaf_hash(value), len(tree) // 2)
     except ValueError as error:
-        raise ValueError("the value is not among those of the tree") from error
+        raise ValueError("the value to prove is not a leaf of the Merkle tree") from error
     proof = []
     while index > 0:
         # Left children have odd indexes, right children even ones.
@@ -72,7 +72,7 @@ def _build_tree(values: Iterable[bytes]) -> list[bytes]:
     """Build the tree in heap layout: node i has the children 2i + 1 and 2i + 2, and the leaves come last."""
     leaves = sorted(map(_leaf_hash, values), reverse=True)
     if not leaves:
-        raise ValueError("a Merkle tree needs a value")
+        raise ValueError("cannot build a Merkle tree from an empty list of values")
     tree = [b""] * (len(leaves) - 1) + leaves
     for index in reversed(range(len(leaves) - 1)):
         tree[index] = keccak(b"".join(sorted(tree[2 * index + 1 : 2 * index + 3])))

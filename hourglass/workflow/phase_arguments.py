@@ -28,13 +28,15 @@ Duration = str | int | timedelta
 def parse_threshold(threshold: str | int, where: str) -> BasisPoints:
     """Convert a threshold such as "66.67%", 6667 or "none" to basis points. Raises DefinitionError if it is inexact."""
     if isinstance(threshold, bool) or not isinstance(threshold, int | str):
-        raise DefinitionError(f'{where}: write its threshold as "66.67%" or in basis points, 6667.')
+        raise DefinitionError(
+            f'{where}: the threshold must be a percentage such as "66.67%", or basis points such as 6667.'
+        )
     if isinstance(threshold, int):
         if 0 < threshold <= MAX_AMBIGUOUS_THRESHOLD:
             share = f"{threshold / BASIS_POINTS_PER_PERCENT:g}"
             raise DefinitionError(
-                f"{where}: {threshold} basis points are {share} % of the stake. "
-                f'Write "{threshold}%", or "{share}%" if you mean it.'
+                f"{where}: a threshold of {threshold} basis points is only {share} % of the stake. Write "
+                f'"{threshold}%", or "{share}%" if you intend such a low threshold.'
             )
         return BasisPoints(threshold)
     if threshold == ANY_STAKE:
@@ -105,7 +107,7 @@ def require_metadata_bytes(metadata: object, where: str) -> bytes:
 def parse_stored_option(stored: object, where: str) -> bool:
     """Return True if the `stored` option is "hash", and False if it is "bytes". Raises DefinitionError otherwise."""
     if stored not in ("bytes", "hash"):
-        raise DefinitionError(f'{where}: `stored` is "bytes" or "hash", not {stored!r}.')
+        raise DefinitionError(f'{where}: `stored` must be "bytes" or "hash", not {stored!r}.')
     return stored == "hash"
 
 
@@ -121,7 +123,9 @@ def parse_consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tu
         consumer.chain_id: consumer for consumer in (_parse_consumer(consumer, where) for consumer in given)
     }
     if len(by_chain) < len(given):
-        raise DefinitionError(f"{where}: `deliver_to` takes one contract on each chain.")
+        raise DefinitionError(
+            f"{where}: `deliver_to` lists several contracts on the same chain; only one per chain is allowed."
+        )
     return by_chain.pop(None, None), tuple(by_chain.values())
 
 
@@ -132,9 +136,11 @@ def _parse_consumer(given: object, where: str) -> Consumer:
         raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
     if given.confirmations is not None:
         if given.chain_id is None:
-            raise DefinitionError(f"{where}: only a consumer on another chain waits for `confirmations`.")
+            raise DefinitionError(
+                f"{where}: `confirmations` can only be set for a consumer on another chain."
+            )
         if not 0 <= require_int(given.confirmations, where, "consumer's confirmations") <= MAX_CONFIRMATIONS:
-            raise DefinitionError(f"{where}: `confirmations` are from 0 to {MAX_CONFIRMATIONS:,}.")
+            raise DefinitionError(f"{where}: `confirmations` must be from 0 to {MAX_CONFIRMATIONS:,}.")
     # `Consumer.account` may have been given as a string.
     return replace(given, account=address(given.account, where, "`deliver_to`"))
 
@@ -153,7 +159,8 @@ def check_handler_signature(function: Callable[..., Any], where: str) -> None:
     except TypeError as error:
         name = getattr(function, "__name__", "handler")
         raise DefinitionError(
-            f"{where}: `{name}` is called with only its context: write `async def {name}(ctx: Context)`."
+            f"{where}: `{name}` must accept the context as its only argument: write `async def {name}(ctx: "
+            "Context)`."
         ) from error
 
 

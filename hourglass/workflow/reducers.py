@@ -38,16 +38,17 @@ class Tolerance:
     """The Byzantine stake that a built-in reducer withstands, in the worst case."""
 
     share: Fraction
-    """A share of the stake in a proposal. Less cannot move the result outside the range of the honest observations;
-    more can. For values without an order, that range is the values that honest operators observed."""
+    """The share of a proposal's stake that Byzantine operators need to move the result outside the range of the honest
+    observations. For unordered values, this means producing a value that no honest operator observed.
+    """
     weakness: str = ""
-    """For a share of 0: the effect that an arbitrarily small stake can have."""
+    """A description of what an arbitrarily small Byzantine stake can do to the result. Set only if `share` is 0."""
 
     def of_all_stake(self, threshold: BasisPoints) -> Fraction:
-        """Return the tolerated share of the operator set's whole stake.
+        """Return the tolerated Byzantine stake as a share of the operator set's total stake.
 
-        A proposal needs only the threshold. A Byzantine aggregator includes every Byzantine observation and just
-        enough honest ones.
+        This is `share` multiplied by the threshold. In the worst case, a Byzantine aggregator proposes all Byzantine
+        observations, plus just enough honest observations to reach the threshold.
         """
         return self.share * threshold / ALL_BPS
 
@@ -87,7 +88,7 @@ class Reducer(Generic[T]):
 
     def __post_init__(self) -> None:
         if not self.name:
-            raise DefinitionError("a reducer needs a unique name.")
+            raise DefinitionError("a reducer's name must not be empty.")
 
 
 def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
@@ -151,7 +152,9 @@ def identical(observations: Sequence[Weighed[Any]]) -> Any:
     """
     ranked = _stake_by_value(observations)
     if len(ranked) != 1:
-        raise ValueError(f"{len(ranked)} different observations")
+        raise ValueError(
+            f"the operators made {len(ranked)} different observations, but the reducer requires identical values"
+        )
     return ranked[0][0]
 
 
@@ -170,7 +173,8 @@ def mode(observations: Sequence[Weighed[Any]]) -> Any:
 def majority(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the value that has more than half of the observing stake, or raise ValueError if there is none.
 
-    Less than half of that stake can prevent a result, but cannot produce a value that no honest operator observed.
+    Byzantine operators with less than half of the observing stake may prevent a result. They cannot produce a value
+    that no honest operator observed.
     """
     ranked = _stake_by_value(observations)
     total = sum(stake for _, stake in ranked)
@@ -200,8 +204,8 @@ def _hashable_key(value: object) -> Hashable:
 def median(observations: Sequence[Weighed[int]]) -> int:
     """Return the median by operator count. For an even count, return the lower of the two middle values.
 
-    Fewer than half of the operators cannot move the result outside the range of the honest values. Stake is ignored, so
-    many small operators outvote a large one. Use `stake_weighted_median` to weight by stake.
+    The result stays within the range of the honest values if fewer than half of the operators are Byzantine. Stake is
+    ignored, so many small operators outvote a large one. Use `stake_weighted_median` to weight by stake.
     """
     values = sorted(observation.value for observation in with_stake(observations))
     return values[(len(values) - 1) // 2]
@@ -211,7 +215,8 @@ def median(observations: Sequence[Weighed[int]]) -> int:
 def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
     """Return the lowest value at which the cumulative stake reaches half of the observing stake.
 
-    Less than half of that stake cannot move the result outside the range of the honest values.
+    The result stays within the range of the honest values if Byzantine operators hold less than half of the observing
+    stake.
     """
     ordered = sorted(with_stake(observations), key=lambda observation: observation.value)
     total = sum(observation.weight for observation in ordered)
@@ -264,8 +269,8 @@ def stake_weighted_mean(observations: Sequence[Weighed[int]]) -> int:
 def trimmed_mean(observations: Sequence[Weighed[int]]) -> int:
     """Discard the lowest and highest thirds of the stake, and return the weighted mean of the rest, rounded down.
 
-    An observation that straddles a cut counts with the part of its stake inside the middle third. Up to a third of the
-    observing stake cannot move the result outside the range of the honest values.
+    If only part of an observation's stake lies in the middle third, only that part counts. The result stays within the
+    range of the honest values if Byzantine operators hold at most a third of the observing stake.
     """
     ordered = sorted(with_stake(observations), key=lambda observation: observation.value)
     # Stake is multiplied by three, so that both cuts fall on integers.
@@ -288,7 +293,7 @@ def _weighted_mean(observations: Sequence[Weighed[int]]) -> int:
 
 def _require_int256(result: int) -> int:
     if not in_int256(result):
-        raise ValueError("the result is outside int256")
+        raise ValueError("the reduced result is outside the int256 range")
     return result
 
 

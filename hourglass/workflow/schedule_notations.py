@@ -60,7 +60,9 @@ def _normalize(text: str) -> str:
     every = EVERY.fullmatch(text)
     interval, _, offset = (every[1] if every else text).partition("/")
     if has_unit(interval) and offset:
-        raise ValueError(f'write "{interval}", and give the first occurrence as `starts=`, not as an offset.')
+        raise ValueError(
+            f'an interval cannot have an offset. Write "{interval}", and give the first occurrence as `starts=`.'
+        )
     if every:
         return every[1]
     if text.startswith("@"):
@@ -70,13 +72,14 @@ def _normalize(text: str) -> str:
     fields = _to_five_fields(text.split())
     if "?" in fields and any(map(str.isdigit, fields[-1])):
         raise ValueError(
-            "with `?`, Quartz and AWS count Sunday as 1, and crontab as 0. Write weekdays by name, such as MON-FRI."
+            "the weekday number is ambiguous: `?` suggests Quartz or AWS syntax, where Sunday is 1, but in crontab "
+            "Sunday is 0. Write weekdays by name, such as MON-FRI."
         )
     return " ".join("*" if field == "?" else field for field in fields)
 
 
 def _to_five_fields(fields: list[str]) -> list[str]:
-    """Drop a leading field of seconds (Chainlink; Temporal with seven fields) and a trailing year (Temporal)."""
+    """Reduce a cron expression to five fields by dropping a leading seconds field and a trailing year field."""
     if len(fields) not in (FIELDS + 1, FIELDS + 2):
         return fields
     has_year = len(fields) == FIELDS + 2 or YEAR.fullmatch(fields[-1]) is not None

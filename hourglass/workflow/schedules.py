@@ -80,8 +80,9 @@ class Cron:
         day_values = [*(() if is_last else parsed.days), *parsed.weekdays]
         if len(expression.split()) != 5 or not all(isinstance(day, int) and day >= 0 for day in day_values):
             raise DefinitionError(
-                f"{expression!r}: a schedule supports the five fields of crontab(5), without seconds, W and #, and L "
-                "only for the month's last day: '0 8 L * *'."
+                f"{expression!r} uses unsupported cron syntax. Use the five fields of crontab(5). A seconds field, "
+                "`W` and `#` are not supported. `L` is supported only on its own, for the last day of the month: "
+                "'0 8 L * *'."
             )
         days = LAST_DAY if is_last else _mask(parsed.days)
         weekdays = _mask(day % 7 for day in parsed.weekdays if isinstance(day, int))
@@ -103,7 +104,9 @@ class Schedule:
     payload: bytes = b""
     overlap: Overlap = Overlap.SKIP
     catch_up_s: int = 0
-    """How many seconds late a missed occurrence may still start. With 0, only the latest one starts, however late."""
+    """The maximum delay, in seconds, with which a missed occurrence may still start. With 0, only the latest missed
+    occurrence starts, regardless of its delay.
+    """
     first_at: int = 0
     """The start of the schedule in Unix seconds, or 0 to start immediately."""
     ends_at: int = 0
@@ -130,7 +133,7 @@ def schedule(
         raise DefinitionError(f"{where}: an interval must be at least one second.")
     if overlap not in ("skip", "wait", "start"):
         raise DefinitionError(
-            f'{where}: `overlap` is "skip", "wait" or "start". It sets what happens to an occurrence while the '
+            f'{where}: `overlap` must be "skip", "wait" or "start". It sets what happens to an occurrence while the '
             "previous execution is still running."
         )
     return Schedule(
@@ -148,7 +151,9 @@ def schedule(
 
 def _validate_payload(payload: object, where: str) -> bytes:
     if not isinstance(payload, bytes) or len(payload) > MAX_PAYLOAD_BYTES:
-        raise DefinitionError(f"{where}: a payload must be bytes, at most {MAX_PAYLOAD_BYTES}.")
+        raise DefinitionError(
+            f"{where}: a payload must be of type bytes and at most {MAX_PAYLOAD_BYTES} bytes long."
+        )
     return payload
 
 

@@ -154,7 +154,7 @@ class TickValue:
     def decode(cls, data: bytes) -> "TickValue":
         """Decode a tick value. Raises ValueError if the first byte is not 0 or 1."""
         if not data or data[0] > 1:
-            raise ValueError("a tick's value must begin with 0 or 1")
+            raise ValueError("a tick's value must begin with a stop flag byte of 0 or 1")
         return cls(data[0] == 1, data[1:])
 
 
@@ -202,7 +202,10 @@ def encode_continuous(
     """
     if keeps_latest:
         if updates:
-            raise ValueError("a phase that keeps the latest value has updates until its timeout")
+            raise ValueError(
+                "`updates` cannot be set for a phase that keeps the latest value, because it runs until its "
+                "timeout"
+            )
         if DELIVERY_RULE_PATTERN.match(reducer):
             raise ValueError("a reducer's name can't begin with 'deliver='")
         rule = "" if deliver_when is None else f"deliver={deliver_when.deviation},{deliver_when.heartbeat_s} "
@@ -278,7 +281,8 @@ class TickSchedule:
         value, max_bytes = TickValue.decode(data), self.max_value_bytes
         if len(value.value) > max_bytes:
             raise ValueError(
-                f"a value of {self.ticks} ticks may have up to {max_bytes} bytes, not {len(value.value)}"
+                f"in a series of {self.ticks} ticks, each value may have up to {max_bytes} bytes, not "
+                f"{len(value.value)}"
             )
         return value
 
@@ -295,7 +299,8 @@ class TickSchedule:
     def closes(self, tick: int) -> ChainTime:
         """Return the time at which this tick counts as missed unless it has been certified.
 
-        The last tick leaves at least half of the time until the deadline for certifying the series.
+        The last tick closes no later than halfway between its due time and the deadline, which leaves time to certify
+        the series.
         """
         if tick < self.ticks:
             return self.due(tick + 1)

@@ -28,9 +28,10 @@ def round_name(round: Round) -> str:
 
 
 def can_run_speculatively(phase: PhaseDefinition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool:
-    """Return True if the definition allows the phase to be executed speculatively from its dependencies' results.
+    """Return True if operators may execute the phase speculatively, before its dependencies' results are on-chain.
 
-    The phase must have no ticks and no trigger source, and those results alone must satisfy its condition.
+    The phase must have no ticks and no trigger source. If it has a condition, the dependencies' results must be enough
+    to satisfy it.
     """
     if PLANS[phase.phase_type].ticks or phase.options.trigger_mode is TriggerMode.SOURCE:
         return False

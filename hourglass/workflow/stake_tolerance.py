@@ -11,7 +11,9 @@ from hourglass.workflow.reducers import ALL_BPS
 
 
 class MovedBy(Enum):
-    """The means needed to manipulate a result. Values appear in the JSON output of `hourglass workflow validate`."""
+    """What an attacker must control to manipulate a result. Values appear in the JSON output of `hourglass workflow
+    validate`.
+    """
 
     SHARE = "share of stake"
     ANY_STAKE = "any stake"

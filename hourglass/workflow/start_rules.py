@@ -169,7 +169,9 @@ class AutomaticStarts:
             ```
         """
         if id(workflow) == id(self):
-            raise DefinitionError("a workflow can't start after itself, as it would never end.")
+            raise DefinitionError(
+                "a workflow can't start after itself, because each execution would start another one forever."
+            )
         name = phase if isinstance(phase, str) else phase.name
         if isinstance(workflow, str):
             other = workflow

@@ -78,13 +78,15 @@ EVENT_PAYLOAD_PREFIX = bytes.fromhex("40386f0e33567c0ea4be782fadd75ce2ca5baa8a55
 """The prefix of an event payload: keccak256("Hourglass event")."""
 EVENT_PAYLOAD_ABI = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
 MAX_DATA_BYTES = MAX_RESULT_BYTES + 7 * WORD_BYTES
-"""The maximum data size of an event that can start an execution: that of a `PhaseCompleted` log with the largest
-result.
+"""The maximum data size of an event that can start an execution. It fits a `PhaseCompleted` log with the largest
+possible result.
 """
 MAX_EVENT_AGE_S = 86_400
-"""Operators reject an execution that started more than this many seconds after its event, unless the workflow's creator
-started it directly. The limit exceeds the 2,000 blocks (under seven hours on Ethereum) that aggregators catch up on
-after an outage.
+"""The maximum delay, in seconds, between an event and the start of its execution. Operators reject later executions,
+unless the workflow's creator started them directly.
+
+The limit leaves time for aggregators to recover from an outage, after which they process up to 2,000 past blocks (under
+seven hours on Ethereum).
 """
 
 

@@ -24,8 +24,8 @@ HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
 MAX_STREAM_VALUE_BYTES = MAX_OBSERVATION_BYTES - HEADER_BYTES
 """The maximum size of one stream value, in bytes."""
 FINAL_MARGIN_S, FINAL_MARGIN_DIVISOR = 60, 4
-"""No tick is due in the last 60 seconds of a stream, or in its last quarter if that is shorter. This leaves time to
-mine the result.
+"""The final part of a stream in which no tick is due, so that the result can be mined in time. It lasts 60 seconds, or
+a quarter of the stream if that is shorter.
 """
 MAX_VALUES_PER_S = 50
 """The maximum combined rate of all streams in one workflow, as measured with `hourglass bench stream`."""
@@ -84,9 +84,9 @@ class StreamValue:
     def decode(cls, data: bytes) -> "StreamValue":
         """Decode a stream value. Raises ValueError if it is malformed or too large."""
         if len(data) < HEADER_BYTES or data[0] != STREAM_VALUE_TAG:
-            raise ValueError("a stream's value must begin with 2, its time and its count")
+            raise ValueError("a stream's value must begin with a header: the byte 2, a timestamp and a count")
         if len(data) > HEADER_BYTES + MAX_STREAM_VALUE_BYTES:
-            raise ValueError(f"a stream's value may have up to {MAX_STREAM_VALUE_BYTES} bytes")
+            raise ValueError(f"a stream's value exceeds the limit of {MAX_STREAM_VALUE_BYTES} bytes")
         time, count = data[1 : 1 + TIME_BYTES], data[1 + TIME_BYTES : HEADER_BYTES]
         return cls(ChainTime(int.from_bytes(time, "big")), int.from_bytes(count, "big"), data[HEADER_BYTES:])
 

@@ -9,18 +9,19 @@ from dataclasses import dataclass
 from hourglass.workflow.identifiers import ChainTime
 
 LEAD_S = 60
-"""The maximum lead of the tick clock over the head block's timestamp. After a restart with a possibly stale journal, an
-operator signs no tick that could have been due within this lead.
+"""How many seconds the tick clock may run ahead of the head block's timestamp. An operator that restarts with a
+possibly stale journal skips the ticks in this window, because it may already have signed them.
 """
 TOLERANCE_S = 1
 """The tolerated clock skew between operators and aggregators, in seconds."""
 
 
 def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
-    """Return the time for scheduling ticks, in Unix seconds: the local `clock` if it is plausible.
+    """Return the time for scheduling ticks, in Unix seconds.
 
     `newest` is the head block's timestamp, and `open_for_s` is the time since the node first saw that block. Their sum
-    replaces the local clock if the clock is behind that sum, or more than `LEAD_S` ahead of the block.
+    estimates the chain's current time. The function returns the local `clock`, unless that clock is behind the estimate
+    or more than `LEAD_S` ahead of `newest`. In those cases it returns the estimate.
     """
     lower_bound = newest + min(max(known_s, 0.0), LEAD_S)
     return clock if lower_bound <= clock <= newest + LEAD_S else lower_bound

@@ -30,8 +30,8 @@ address, which never emits logs.
 DELIVERED_TOPIC = bytes.fromhex("93b85159ecda3646860e2779ab7763bb098cfd67185b25b031316fdff87cbcbf")
 """keccak256("Delivered(bytes32,uint32,address)"), precomputed so that loading a workflow file does not need keccak."""
 DECIDED_BY_CODE = bytes.fromhex("788f72dbea322a598a5e8492feb0204e8ff500db4e01ac0a9100f9122110bb76")
-"""The topic of the placeholder event, which no log matches, that is stored for a condition computed by code. It is
-keccak256("Hourglass: the workflow's code gives the condition").
+"""The topic of the placeholder event that a definition stores when code computes the condition. No real log has this
+topic. It is keccak256("Hourglass: the workflow's code gives the condition").
 """
 PHASE_TOPIC_OFFSET = 1 << 255
 """An offset added to a phase index in a topic filter, because a topic of 0 would be a wildcard."""
@@ -141,7 +141,7 @@ class MultiSig:
     def __post_init__(self) -> None:
         if not 1 <= len(self.signers) <= MAX_SIGNERS:
             raise TriggerError(
-                f"an approval by {len(self.signers)} signers: list 1 to {MAX_SIGNERS}.",
+                f"the approval condition lists {len(self.signers)} signers; it must list 1 to {MAX_SIGNERS}.",
                 "TriggerSignersOutOfRange",
             )
         seen: set[bytes] = set()
@@ -204,8 +204,8 @@ class ChainEvent:
     def __post_init__(self) -> None:
         if not 1 <= len(self.topics) <= MAX_TOPICS:
             raise TriggerError(
-                f"an event filter has {len(self.topics)} topics: use 1 to {MAX_TOPICS}, the event's "
-                "own first.",
+                f"an event filter has {len(self.topics)} topics; it must have 1 to {MAX_TOPICS}, starting with the "
+                "event's signature hash.",
                 "TriggerTopicsOutOfRange",
             )
         for topic in self.topics:
@@ -253,10 +253,10 @@ class FilteredEvent(ChainEvent):
 
 @dataclass(frozen=True, slots=True)
 class ResultDelivered:
-    """A dependency's result has been delivered to its consumer contract.
+    """A condition that holds once a dependency's result has been delivered to its consumer contract.
 
     The condition is stored on-chain as a CHAIN_EVENT. For a delivery on another chain, that event never occurs on the
-    source chain, so an operator without access to the destination chain never considers it satisfied.
+    source chain. Only operators with access to the destination chain can then see that the condition holds.
     """
 
     phase_index: PhaseIndex
@@ -359,7 +359,7 @@ def _require_int_in_range(value: object, label: str, low: int, high: int, rule: 
 
 def _require_word(value: object, label: str) -> None:
     if not isinstance(value, bytes) or len(value) != WORD_BYTES:
-        raise TriggerError(f"{label} must have {WORD_BYTES} bytes, unlike {value!r}.")
+        raise TriggerError(f"{label} must have {WORD_BYTES} bytes, got {value!r}.")
 
 
 def _require_children(conditions: tuple[object, ...]) -> None:
@@ -372,7 +372,8 @@ def check_child_count(count: int) -> None:
     """Raise TriggerError unless `count` is a valid number of children for ALL or ANY."""
     if not 1 <= count <= MAX_CHILDREN:
         raise TriggerError(
-            f"{count} conditions at one level: combine 1 to {MAX_CHILDREN}, and nest for more.",
+            f"{count} conditions are combined at one level; the number must be 1 to {MAX_CHILDREN}. Nest conditions "
+            "to combine more.",
             "TriggerChildrenOutOfRange",
         )
 

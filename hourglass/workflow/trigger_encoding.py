@@ -42,9 +42,9 @@ from hourglass.workflow.trigger_conditions import (
 
 MAX_CONDITION_BYTES = 2_048
 MAX_DEPTH = 4
-"""A condition without children has depth 1."""
+"""The maximum nesting depth of a condition. A condition without children has depth 1."""
 MAX_CONDITIONS = 16
-"""The count includes ALL, ANY and NOT nodes."""
+"""The maximum number of nodes in a condition tree, including ALL, ANY and NOT nodes."""
 
 ENVELOPE_ABI = ("uint8", "bytes")
 CHILDREN_ABI = ("bytes[]",)
@@ -156,7 +156,10 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
         case other:
             leaf = other.event if isinstance(other, ResultDelivered | DecidedByCode) else other
             if isinstance(leaf, FilteredEvent):
-                raise TriggerError("a definition can't hold `where`: use it only in a phase's `when`.")
+                raise TriggerError(
+                    "a condition with `where` can't be stored in a definition: use `where` only in a phase's "
+                    "`when`."
+                )
             kind = TYPE_BY_CLASS[type(leaf)]
             params = abi.encode(
                 LEAVES[kind].params, [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf)]

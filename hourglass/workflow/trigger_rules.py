@@ -68,7 +68,7 @@ class Facts:
 
     def __post_init__(self) -> None:
         if not len(self.dependencies) == len(self.results) == len(self.present):
-            raise ValueError("each dependency needs a result and a flag whether it exists")
+            raise ValueError("`dependencies`, `results` and `present` must have the same length")
 
 
 def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> bool:
@@ -138,7 +138,9 @@ def _evaluate_children(
 ) -> list[bool]:
     (parts,) = _decode_strictly(("bytes[]",), data)
     if len(parts) != len(conditions):
-        raise TriggerDataError(f"there is data for {len(parts)} conditions, but there are {len(conditions)}")
+        raise TriggerDataError(
+            f"the trigger data has entries for {len(parts)} conditions, expected {len(conditions)}"
+        )
     return [holds(child, facts, part, recover) for child, part in zip(conditions, parts, strict=True)]
 
 
@@ -171,7 +173,8 @@ def _is_approved(condition: MultiSig, facts: Facts, data: bytes, recover: Recove
     (signatures,) = _decode_strictly(("bytes[]",), data)
     if len(signatures) > MAX_SIGNERS or not all(map(is_approval, signatures)):
         raise TriggerDataError(
-            f"approvals must be at most {MAX_SIGNERS} signatures of {SIGNATURE_BYTES} bytes or contract approvals"
+            f"the trigger data must hold at most {MAX_SIGNERS} approvals, each a signature of {SIGNATURE_BYTES} "
+            "bytes or a contract approval"
         )
     previous_signer = b""
     for signature in signatures:
@@ -187,7 +190,7 @@ def _log_matches(condition: ChainEvent, data: bytes) -> bool:
         return False
     emitter, topics, _ = _decode_strictly(("address", "bytes32[]", "bytes"), data)
     if len(topics) > MAX_TOPICS:
-        raise TriggerDataError(f"a log has at most {MAX_TOPICS} topics, not {len(topics)}")
+        raise TriggerDataError(f"a log must have at most {MAX_TOPICS} topics, not {len(topics)}")
     return condition.matches(emitter, topics)
 
 

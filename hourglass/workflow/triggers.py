@@ -322,9 +322,9 @@ def _check_where(where: Callable[..., bool], event: abi_signatures.EventSignatur
     try:
         inspect.signature(where).bind(*range(count))
     except TypeError as error:
-        raise TriggerError(f"`where` is called with the {count} arguments of {event.signature}.") from error
+        raise TriggerError(f"`where` must accept the {count} arguments of {event.signature}.") from error
     if inspect.iscoroutinefunction(where):
-        raise TriggerError("`where` only checks the event's arguments: write it without `async`.")
+        raise TriggerError("`where` must be a synchronous function: write it without `async`.")
 
 
 def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Condition:
@@ -419,7 +419,7 @@ def _result_condition(
 
 def _phase_index(phase: PhaseReference[Any] | int | str, usage: str) -> PhaseIndex:
     if isinstance(phase, str):
-        raise TriggerError(f"use the phase itself whose result is {usage}, not its name {phase!r}.")
+        raise TriggerError(f"pass the phase object whose result is {usage}, not its name {phase!r}.")
     return PhaseIndex(phase) if isinstance(phase, int) else phase.index
 
 

@@ -63,7 +63,10 @@ class VoteTally:
             raise ValueError("everybody abstained")
         taking_part = voting + self.abstaining
         if voting * ALL_BPS < quorum_bps * taking_part:
-            raise ValueError(f"{voting} of {taking_part} stake voted, less than {quorum_bps} basis points")
+            raise ValueError(
+                f"the vote missed its quorum: {voting} of {taking_part} stake voted, less than {quorum_bps} "
+                "basis points"
+            )
         for choice, stake in self.stake.items():
             if stake * ALL_BPS > majority_bps * voting:
                 return choice
@@ -103,8 +106,9 @@ def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
 def weighted_vote(observations: Sequence[Weighed[str]]) -> str:
     """Return the choice with more than half of the non-abstaining stake, or raise ValueError if there is none.
 
-    Choices are strings and must match exactly. Return "abstain" from the handler to abstain. Less than half of the
-    non-abstaining stake can prevent an outcome, but cannot elect a choice that no honest operator voted for.
+    Choices are strings and must match exactly. Return "abstain" from the handler to abstain. Byzantine operators with
+    less than half of the non-abstaining stake may prevent an outcome. They cannot elect a choice that no honest
+    operator voted for.
     """
     return tally_votes(observations).winner(BasisPoints(0), BasisPoints(HALF_BPS))
 
@@ -165,7 +169,7 @@ def vote_counts(*, choices: int) -> Reducer[list[int]]:
                 case _:
                     counts[choices] += ballot.weight
         if not all(map(in_int256, counts)):
-            raise ValueError("a count is outside int256")
+            raise ValueError("a choice's total stake is outside the int256 range")
         return counts
 
     tolerance = zero_tolerance("add its own weight, and no more, to any count")

@@ -17,7 +17,7 @@ AWAITING_PARENT_NODES = (
     ast.Starred,
     ast.keyword,
 )
-"""Parent node types through which a coroutine may still be awaited."""
+"""The types of AST node under which a coroutine call is not reported, because the coroutine may still be awaited."""
 
 NON_AWAITING_MODULES = (
     "builtins.",

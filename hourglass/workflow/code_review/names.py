@@ -31,7 +31,9 @@ class ResolvedName:
 
     @property
     def names(self) -> frozenset[str]:
-        """The qualified names to match rules against: the path used in the source, and the name at the definition."""
+        """The dotted names that lint rules are matched against. An object can have two: the name through which the
+        source code refers to it, and the name of the module that defines it plus its own name.
+        """
         return frozenset(
             {self.qualified_name, "" if self.value is NOTHING else _qualified_name(self.value)} - {""}
         )
@@ -162,7 +164,7 @@ def _resolve_attribute(owner: ResolvedName, name: str) -> ResolvedName:
 
 
 def _resolve_call_result(called: ResolvedName) -> ResolvedName:
-    """Resolve the result of a call to an instance of the called class or of the function's return annotation."""
+    """Infer the type of a call's result: the called class, or the called function's return annotation."""
     if isinstance(called.value, type):
         return ResolvedName(called.qualified_name, called.value, True)
     if called.qualified_name.startswith("pathlib."):
