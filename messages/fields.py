@@ -73,7 +73,7 @@ def integer(most: int) -> Shape:
 
     def unpack(value: object) -> int:
         if type(value) is not int or not 0 <= value <= most:
-            raise malformed(f"Expected an integer up to {most}.")
+            raise malformed(f"Expected an integer from 0 to {most}.")
         return value
 
     return Shape(unpack, unpack, {"type": "integer", "minimum": 0, "maximum": most})
@@ -112,7 +112,9 @@ def bounded_bytes(length: int) -> Shape:
         if not isinstance(value, bytes):
             raise malformed("Expected bytes.")
         if len(value) > length:
-            raise DecodeError(Reason.OVERSIZED, f"A field has {len(value)} bytes; {length} are allowed.")
+            raise DecodeError(
+                Reason.OVERSIZED, f"A field has {len(value)} bytes, but at most {length} are allowed."
+            )
         return value
 
     return Shape(unpack, unpack, _bytes(0, length))
@@ -125,7 +127,9 @@ def text(length: int) -> Shape:
         if not isinstance(value, str):
             raise malformed("Expected text.")
         if len(value) > length:
-            raise DecodeError(Reason.OVERSIZED, f"A text has {len(value)} characters; {length} are allowed.")
+            raise DecodeError(
+                Reason.OVERSIZED, f"A string has {len(value)} characters, but at most {length} are allowed."
+            )
         return value
 
     return Shape(unpack, unpack, {"type": "string", "maxLength": length})
@@ -144,7 +148,9 @@ def list_of(shape: Shape, most: int) -> Shape:
 
     def bounded(values: Any) -> Any:
         if len(values) > most:
-            raise DecodeError(Reason.OVERSIZED, f"A list has {len(values)} entries; {most} are allowed.")
+            raise DecodeError(
+                Reason.OVERSIZED, f"A list has {len(values)} entries, but at most {most} are allowed."
+            )
         return values
 
     return Shape(pack, unpack, {"type": "array", "items": shape, "maxItems": most})
@@ -215,7 +221,9 @@ _ADDRESS = fixed_bytes(ADDRESS_BYTES)
 _address = lru_cache(DECODE_CACHE_SIZE)(Address)
 ADDRESS = Shape(bytes, lambda value: _address(_ADDRESS.unpack(value)), _ADDRESS.schema)
 PAYLOAD = bounded_bytes(ContractKind.TASK.max_payload_bytes)
-"""Uses the task limit, which is the larger one. A phase's limit is enforced by matching the on-chain inputs hash."""
+"""The codec for payloads. It applies the size limit of tasks, which is larger than that of phases. Agents verify a
+phase's payload against the on-chain inputs hash.
+"""
 RESULT = bounded_bytes(MAX_RESULT_BYTES)
 ATTESTED = bounded_bytes(ContractKind.TASK.max_result_bytes)
 OBSERVED = bounded_bytes(MAX_OBSERVATION_BYTES)

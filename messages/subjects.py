@@ -124,7 +124,9 @@ def check_subject(message: Message, subject: str) -> None:
     """Raise DecodeError(SUBJECT_MISMATCH) unless the message belongs to the subject on which it arrived."""
     if str(subject_of(message)) != subject:
         Subject.parse(subject)
-        raise DecodeError(Reason.SUBJECT_MISMATCH, f"The message arrived on {subject}.")
+        raise DecodeError(
+            Reason.SUBJECT_MISMATCH, f"The message arrived on {subject}, which does not match its content."
+        )
 
 
 @lru_cache(TOKEN_CACHE_SIZE)
@@ -137,10 +139,12 @@ MAX_AGE_S = 24 * 3_600
 """Stream retention. A day is enough, because the bus is not a source of truth and older data is requested again."""
 MAX_STREAM_BYTES = 1024 * 1024 * 1024
 MAX_RESPONSES = 100_000
-"""The maximum number of stored responses. Each adds microseconds to a new subscription and up to 1.3 kB of overhead."""
+"""The maximum number of responses that the stream stores. Each stored response uses up to 1.3 kB of overhead, and slows
+a new subscription by a few microseconds.
+"""
 MAX_RESPONSES_PER_SUBJECT = 1_024
-"""Stored responses per operator, phase and verb: six for each of 168 ticks. Beyond this limit the operator's oldest
-responses are dropped, which bounds how long a flood can delay other operators.
+"""The maximum number of stored responses per subject: six for each of 168 ticks. Beyond this limit, the operator's
+oldest responses are dropped, so one operator's flood cannot delay the others for long.
 """
 
 PHASES = StreamSpec(

@@ -197,7 +197,9 @@ def encode(message: Message) -> bytes:
     }
     data: bytes = _packer.pack({"v": VERSION, "t": kind, "b": body})
     if len(data) > MAX_MESSAGE_BYTES:
-        raise DecodeError(Reason.OVERSIZED, f"The message has {len(data)} bytes.")
+        raise DecodeError(
+            Reason.OVERSIZED, f"The message has {len(data)} bytes, which exceeds the size limit."
+        )
     return data
 
 
@@ -215,7 +217,9 @@ def decode(data: bytes) -> Message:
     if not isinstance(kind, str) or not isinstance(body, dict):
         raise malformed("The envelope has no kind or no body.")
     if kind not in MESSAGE_CODECS:
-        raise DecodeError(Reason.UNKNOWN_MESSAGE, f"The message type is {kind[:MAX_CODE_CHARACTERS]!r}.")
+        raise DecodeError(
+            Reason.UNKNOWN_MESSAGE, f"The message type {kind[:MAX_CODE_CHARACTERS]!r} is unknown."
+        )
     message_class, fields = MESSAGE_CODECS[kind]
     if not fields.keys() <= body.keys():
         missing = [name for name, field in fields.items() if name not in body and not field.optional]
@@ -227,7 +231,9 @@ def decode(data: bytes) -> Message:
 
 def _unpack(data: bytes) -> dict[str, Any]:
     if len(data) > MAX_MESSAGE_BYTES:
-        raise DecodeError(Reason.OVERSIZED, f"The message has {len(data)} bytes.")
+        raise DecodeError(
+            Reason.OVERSIZED, f"The message has {len(data)} bytes, which exceeds the size limit."
+        )
     try:
         envelope = unpack(data, MAX_VALUES, max_array_len=MAX_NESTED_LENGTH, max_map_len=MAX_NESTED_LENGTH)
     except ValueError as error:

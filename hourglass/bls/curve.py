@@ -53,9 +53,9 @@ class G1Point:
         """
         x, y = self.x, self.y
         if not (0 <= x < FIELD_MODULUS and 0 <= y < FIELD_MODULUS):
-            raise PointError("A coordinate is not below the field modulus.")
+            raise PointError("A coordinate of the point is out of range: it is not below the field modulus.")
         if x == 0 and y == 0:
-            raise PointError("The point is the identity.")
+            raise PointError("The point is the identity (the point at infinity), which is not allowed.")
         if (y * y - x * x * x - CURVE_B) % FIELD_MODULUS:
             raise PointError("The point is not on the curve.")
         return self
@@ -101,9 +101,9 @@ class G2Point:
     def check(self, backend: "Backend") -> "G2Point":
         """Return the point, or raise PointError unless it is a non-identity point of the order-r subgroup."""
         if not all(0 <= word < FIELD_MODULUS for word in self.words):
-            raise PointError("A coordinate is not below the field modulus.")
+            raise PointError("A coordinate of the point is out of range: it is not below the field modulus.")
         if self.is_identity:
-            raise PointError("The point is the identity.")
+            raise PointError("The point is the identity (the point at infinity), which is not allowed.")
         if not self._on_twist():
             raise PointError("The point is not on the curve.")
         if not backend.g2_in_subgroup(self):
@@ -181,7 +181,9 @@ class Backend(Protocol):
 
 SMALLER_ROOT = 0x80
 LARGER_ROOT = 0xC0
-"""Flags of a compressed point that select the root y. They use the two bits left free by the 254-bit field."""
+"""Flag bits in a compressed point that select one of the two possible y coordinates. They occupy the top two bits,
+which a 254-bit x coordinate leaves free.
+"""
 
 
 def compressed(point: G1Point) -> bytes:

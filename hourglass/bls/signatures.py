@@ -45,7 +45,10 @@ class SecretKey:
     def __init__(self, scalar: int) -> None:
         """Raises ConfigError(KEY_UNUSABLE) for a scalar out of range."""
         if not 0 < scalar < SUBGROUP_ORDER:
-            raise ConfigError(Reason.KEY_UNUSABLE, "A BLS secret key must be a scalar from 1 to r - 1.")
+            raise ConfigError(
+                Reason.KEY_UNUSABLE,
+                "A BLS secret key must be a scalar from 1 to r - 1, where r is the BN254 group order.",
+            )
         self._scalar = scalar
 
     @classmethod
@@ -120,7 +123,9 @@ def verify(public_key: G2Point, digest: bytes, signature: G1Point, backend: Back
 
 
 def equation_holds(public_key: G2Point, digest: bytes, signature: G1Point, backend: Backend) -> bool:
-    """Check the pairing equation without rejecting the identity. Use it for partial sums, not as a final verdict."""
+    """Check the BLS pairing equation, accepting the identity point. Use this only for partial sums; use `verify` to
+    accept a signature.
+    """
     return backend.pairing_is_one([(signature, G2_GENERATOR), (-hash_to_g1(digest), public_key)])
 
 

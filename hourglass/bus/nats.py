@@ -72,7 +72,9 @@ READER_IDLE_TIMEOUT_S = 30.0
 """How long the server keeps an idle ephemeral consumer."""
 PROBE_TIMEOUT_S = 3.0
 PROBE_ON_ATTEMPT = 3
-"""The publish attempt, after about four seconds, on which the node probes whether the server is full."""
+"""The publish attempt on which the node starts to suspect a full server and probes for it. This attempt comes after
+about four seconds.
+"""
 
 
 @dataclass(slots=True)

@@ -95,7 +95,7 @@ class NatsDelivery:
     """The acknowledgement subject, which also encodes the message's position in the stream."""
     headers: bytes
     backlog_age_s: float = 0.0
-    """See `port.Delivery`."""
+    """How long the message had been stored when the subscriber connected, in seconds. See `port.Delivery`."""
 
     @property
     def metadata(self) -> Msg.Metadata:

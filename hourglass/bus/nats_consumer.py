@@ -50,7 +50,9 @@ CHECK_EVERY_S = 30.0
 HEARTBEAT = "100"
 EXPIRED = ("404", "408")
 STATUS_CONFLICT = "409"
-"""Status code for, among others, a pull whose next message would exceed its byte limit."""
+"""The status code (conflict) with which the server ends a pull request, for example if the next message would exceed
+the request's byte limit.
+"""
 
 log = Logger()
 
@@ -65,7 +67,9 @@ class PullSubscription:
     subscription: Subscription = field(init=False)
     count: int = 0
     served_at: float | None = None
-    """The loop time at which the latest pull that got a message or a heartbeat was sent."""
+    """The event loop time at which the latest successful pull request was sent. A request is successful once it
+    receives a message or a heartbeat.
+    """
     _arrived: deque[NatsDelivery] = field(default_factory=deque)
     """Received messages, at most as many as one pull requests."""
     _wakeup: asyncio.Future[None] | None = None
@@ -179,7 +183,7 @@ class DurableConsumer:
     _failure: Reason | None = None
     """Why the latest subscription ended."""
     _backlog: Backlog | None = None
-    """Set until the first message that was stored after this subscription began."""
+    """The stream's backlog when this subscription began. It is cleared when the first newer message arrives."""
     _caught_up_at: float = -inf
     """The latest event loop time at which a previous subscription was receiving with no backlog."""
 

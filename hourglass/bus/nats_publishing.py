@@ -83,9 +83,10 @@ class Publisher:
     async def is_discarded(self, subject: str, data: bytes, limit_s: float) -> bool:
         """Return True if the server silently drops this message.
 
-        The message is published between two probes that the stream must reject. An unreplicated stream replies in
-        order, so two rejections with no reply between them prove that the message was received and dropped. A slow
-        server sends all three replies, and a broken link also loses a rejection.
+        The method publishes three messages: a probe that the stream must reject, this message, and a second probe. An
+        unreplicated stream replies in order. If both rejections arrive with no reply between them, the server received
+        this message and dropped it. A server that is merely slow would send all three replies, and a broken link would
+        also lose a rejection.
 
         Raises a nats-py error if the second rejection does not arrive in time.
         """

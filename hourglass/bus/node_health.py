@@ -133,8 +133,9 @@ INVALID_JSON = b"{"
 REPLY_TIMEOUT_S = 5.0
 """Timeout for the server's reply. Rejections are immediate, so this only allows for a busy server."""
 REJECTION_WAIT_S = 0.5
-"""How long to wait for further rejections after the first reply. A subject not rejected by then counts as permitted: a
-leaf node rejects immediately but never reports "no responders".
+"""How long to wait for further permission errors after the first reply. Subjects that have not been denied by then
+count as permitted. A timeout is needed because a leaf node reports denied subjects but sends no reply for permitted
+ones.
 """
 
 

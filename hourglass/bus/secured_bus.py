@@ -117,8 +117,8 @@ def _read_node_keys(folder: Path) -> dict[str, str]:
 
 
 def _check_some_node_remains(folder: Path, known: Mapping[str, str], members: Sequence[BusMember]) -> None:
-    """Reject a member list that shares no node with the folder. It is probably another network's, and would lock out
-    all nodes.
+    """Raise ConfigError if none of the folder's current nodes is in the new member list. Such a list probably belongs
+    to another network, and would lock out all nodes.
     """
     if known and not any(member.name in known for member in members if member.access.publishes):
         detail = (

@@ -38,8 +38,8 @@ http: "127.0.0.1:{port}"
 # After `--signal ldm` the server hands over its streams, and starts to close connections after this time.
 lame_duck_grace_period: "2s"
 """
-"""Monitoring settings. They are not in `links.conf`, which is rewritten, because a running server rejects the whole
-reload if one of them changes.
+"""The monitoring settings of a NATS server. They are kept out of `links.conf`, which is rewritten on each run, because
+a running server rejects a reload that changes them.
 """
 MONITORING_SETTING = re.compile(r"^\s*(https?(_port)?|monitor_port)\b", re.MULTILINE | re.IGNORECASE)
 STORE = """\

@@ -170,7 +170,9 @@ def _users(users: Mapping[str, User], indent: str) -> str:
 
 
 def _user(user: User, indent: str) -> str:
-    """Render one user. Leaf connections are disallowed for it, because some NATS releases skip their permissions."""
+    """Render one user's entry. The user may not connect as a leaf node, because some NATS releases do not check
+    permissions on leaf connections.
+    """
     inner_indent = indent + "    "
     return (
         f"{indent}{{ nkey: {user.public_key}, allowed_connection_types: [STANDARD], permissions: {{\n"

@@ -41,7 +41,9 @@ async def prepare_fee_payment(
     currency = await currency_of(chain, price.token)
     formatted_price = currency.format_amount(price.amount)
     if max_fee is not None and price.amount > currency.parse_amount(max_fee, "The limit of the fee"):
-        raise ConfigError(Reason.FEE_NOT_MET, f"The fee is {formatted_price}, and the limit is {max_fee}.")
+        raise ConfigError(
+            Reason.FEE_NOT_MET, f"The fee is {formatted_price}, which exceeds the limit of {max_fee}."
+        )
     if price.amount:
         tell(formatted_price)
     if price.token is None:

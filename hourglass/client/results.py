@@ -27,14 +27,16 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 
 T = TypeVar("T")
 MAX_STATE_MISMATCHES = 30
-"""How many times contract state may disagree with an event before this is an error. A lagging endpoint causes a few
-mismatches.
+"""How many times the contract state may contradict an event before the client raises an error. A few mismatches are
+normal if the RPC endpoint lags.
 """
 
 CURSOR_CATCH_UP_TIMEOUT_S = 10.0
 """Seconds to wait for an endpoint to catch up with a cursor, before assuming that the cursor is from another chain."""
 EXECUTION_CACHE_SIZE = 10_000
-"""The size of the cache of relevant phases per execution, which avoids RPC requests for other phases' results."""
+"""The number of executions for which the client caches the indices of the followed phase. The cache lets the client
+skip other phases' results without an RPC request.
+"""
 UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 
 log = Logger()
@@ -206,8 +208,8 @@ async def _confirm_event(
 class PhaseVersionMatcher:
     """Locates a phase in other registered versions of a workflow.
 
-    Anyone can register a workflow with the same name. A definition that differs in more than timeouts and attempt
-    counts therefore matches only if it has the expected creator.
+    Anyone can register a workflow with the same name, so the name is not enough. A workflow matches if the expected
+    creator registered it, or if its definition differs only in timeouts and attempt counts.
     """
 
     definition: WorkflowDefinition

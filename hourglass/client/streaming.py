@@ -97,11 +97,11 @@ class StreamVerifier:
         await self._check_time(proof.signed.time, view)
 
     async def _check_time(self, signed_at: ChainTime, view: PhaseView) -> None:
-        """Reject a timestamp that is after the attempt's deadline or in the future.
+        """Reject a value whose timestamp is after the attempt's deadline or in the future.
 
-        The state machine pins an operator table only if it is valid until the deadline, so former operators cannot sign
-        a current value in an old execution. Readers accept only increasing timestamps, so a future timestamp would
-        block honest values.
+        The deadline check stops former operators from signing a current value in an old execution, whose operator table
+        still lists them. A future timestamp is rejected because readers accept only increasing timestamps, so it would
+        block later honest values.
         """
         if signed_at > view.deadline:
             detail = f"The value's time {signed_at} is after its execution's deadline, {view.deadline}."

@@ -59,7 +59,9 @@ class Checksum(Enum):
 def parse(data: bytes) -> Mapping[str, Any]:
     """Parse a keystore file as a JSON object. Raises ConfigError(KEY_UNUSABLE)."""
     if len(data) > MAX_KEYSTORE_BYTES:
-        raise unusable_key_error(f"A keystore has at most {MAX_KEYSTORE_BYTES} bytes, not {len(data)}.")
+        raise unusable_key_error(
+            f"A keystore must have at most {MAX_KEYSTORE_BYTES} bytes, but the file has {len(data)}."
+        )
     try:
         document = json.loads(data)
     except MALFORMED_ERRORS as error:
@@ -77,7 +79,7 @@ def decrypt(
     checksum: tuple[Checksum, str],
     password: bytes,
 ) -> bytes:
-    """Decrypt the secret. Raises ConfigError(KEY_UNUSABLE), and the errors in MALFORMED."""
+    """Decrypt the secret. Raises ConfigError(KEY_UNUSABLE), or one of `MALFORMED_ERRORS` for a malformed field."""
     # Some writers treat the iv as a number, and lose its leading zeros.
     encrypted, iv_bytes = from_hex(ciphertext), from_hex(iv).rjust(IV_BYTES, b"\0")
     if not 0 < len(encrypted) <= MAX_SECRET_BYTES or len(iv_bytes) != IV_BYTES:
@@ -126,8 +128,10 @@ def encrypt_v3(secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: i
 
 
 def derive(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
-    """Derive the key, 32 bytes or more. Raises ConfigError(KEY_UNUSABLE) for parameters out of bounds, and the errors
-    in MALFORMED."""
+    """Derive a key of at least 32 bytes from the password.
+
+    Raises ConfigError(KEY_UNUSABLE) for parameters out of bounds, or one of `MALFORMED_ERRORS` for a malformed field.
+    """
     salt, length = from_hex(parameters["salt"]), _number(parameters, "dklen")
     _check_bound("salt", len(salt), MAX_SALT_BYTES)
     _check_bound("derived key", length, MAX_DERIVED_BYTES)
@@ -163,7 +167,7 @@ def _scrypt(password: bytes, salt: bytes, n: int, r: int, p: int, length: int) -
 
 
 def scrypt_parameters(salt: bytes, n: int = SCRYPT_N) -> dict[str, Any]:
-    """The usual scrypt parameters. Raises ValueError unless the salt has 32 bytes."""
+    """Return the standard scrypt parameters for this salt. Raises ValueError unless the salt has 32 bytes."""
     if len(salt) != SALT_BYTES:
         raise ValueError(f"a keystore needs {SALT_BYTES} bytes of salt, not {len(salt)}")
     return {"dklen": KEY_BYTES, "n": n, "r": SCRYPT_R, "p": SCRYPT_P, "salt": salt.hex()}
@@ -186,12 +190,12 @@ def check_supported(part: str, value: Any, supported: str | int) -> None:
 
 
 def unusable_key_error(detail: str) -> ConfigError:
-    """The error for a key that can't be used."""
+    """Build a ConfigError(KEY_UNUSABLE) with this message."""
     return ConfigError(Reason.KEY_UNUSABLE, detail)
 
 
 def from_hex(text: str) -> bytes:
-    """Bytes from hexadecimal text, with or without 0x. Raises ValueError, and the errors in MALFORMED."""
+    """Decode hexadecimal text, with or without 0x. Raises one of `MALFORMED_ERRORS` for invalid input."""
     return bytes.fromhex(text.removeprefix("0x").removeprefix("0X"))
 
 

@@ -32,7 +32,7 @@ from hourglass.workflow.identifiers import Address
 
 VERSION = 3
 FIRST_VERSION = "1"
-"""geth identifies version 1 by this string. That version uses AES-CBC with a hash of the derived key."""
+"""The version string of geth's version 1 keystores, which encrypt with AES-CBC under a hash of the derived key."""
 MIN_DECIMAL_DIGITS = 70
 """The minimum length of a decimal key. Only one key in 10^7 is shorter, so shorter input is probably mistyped hex."""
 

@@ -26,8 +26,8 @@ class _Executed:
 class ExecutedFiles:
     """A cache of modules by file path, and an import hook that serves imports from the cache.
 
-    In a command, a module expires when its source, the environment or `addresses.json` changes: `hourglass dev` loads a
-    workflow both before and after it deploys the workflow's contracts.
+    In a CLI command, a cached module expires when its source, the environment or `addresses.json` changes. `hourglass
+    dev` relies on this, because it loads a workflow again after it has deployed the workflow's contracts.
     """
 
     def __init__(self) -> None:

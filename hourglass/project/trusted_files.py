@@ -19,9 +19,10 @@ ROOT = 0
 
 
 def require_trusted_owner(found: Iterable[Path], allow: Path, beside: Path | None = None) -> None:
-    """Raise ConfigError(UNTRUSTED_FILE) if any file belongs to another user, unless `allow` is trusted.
+    """Raise ConfigError(UNTRUSTED_FILE) if any of the files belongs to another user.
 
-    `beside` is a file whose code is already running, so its owner is also accepted.
+    The check passes if the user has trusted the path `allow`. It also accepts the owner of the file `beside`, whose
+    code is already running.
     """
     if not POSIX:
         return

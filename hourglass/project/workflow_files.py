@@ -86,7 +86,10 @@ def _parse_spec(spec: str) -> tuple[str, str]:
     if not location and name.endswith(".py"):
         location, name = name, ""
     elif not location or not name:
-        raise ConfigError(Reason.UNKNOWN_NAME, f"Write {spec!r} as MODULE:NAME or FILE.py:NAME.")
+        raise ConfigError(
+            Reason.UNKNOWN_NAME,
+            f"{spec!r} is not a valid workflow reference: expected MODULE:NAME or FILE.py:NAME.",
+        )
     if location.endswith(".py") and not Path(location).is_file():
         raise ConfigError(Reason.UNKNOWN_NAME, f"{location} does not load: there is no such file.")
     return location, name

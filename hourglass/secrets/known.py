@@ -12,9 +12,13 @@ from functools import cached_property
 
 MIN_LENGTH = 6
 MIN_DISTINCT = 4
-"""Shorter or more uniform values, such as `1` or `00000000`, occur in honest output by chance."""
+"""The minimum number of distinct characters in a secret. Values such as `00000000` occur in normal output by chance, so
+they are not treated as secrets.
+"""
 MIN_LENGTH_IN_RESULTS = 8
-"""The minimum length of a secret that blocks results. It is stricter because a false positive stops a phase."""
+"""The minimum length of a secret for which a result that contains it is rejected. This exceeds `MIN_LENGTH`, because a
+false positive would stop a phase.
+"""
 HEXADECIMAL = re.compile(r"(?:0x)?((?:[0-9a-fA-F]{2}){8,64})")
 ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
 PIECE = re.compile(r"[0-9A-Za-z]+|\\+|.", re.DOTALL)
@@ -31,7 +35,9 @@ class Secret:
 
     value: str | bytes
     blocks_results: bool = True
-    """False for a value that is redacted from text but that an honest handler may return."""
+    """True if a result that contains this value is rejected. False if the value is only redacted from text, because an
+    honest handler may return it.
+    """
 
 
 @dataclass(frozen=True, repr=False)  # without slots, for the cached pattern
@@ -88,8 +94,9 @@ class KnownSecrets:
     def source_in(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
         """Return the source of a secret that the result contains, or None.
 
-        A secret that also occurs in the public `inputs` does not count. Otherwise whoever starts an execution could
-        test guesses against a handler that echoes its payload, or stop it with a key that operators share.
+        Secrets that also occur in the public `inputs` are ignored. Otherwise an attacker could put guesses in the
+        payload of a handler that echoes it, and learn which guess is rejected. A key that several operators share could
+        also be used to stop the phase.
         """
         leaked = self._secrets_in(result)
         if leaked:

@@ -16,7 +16,9 @@ MIN_HIDDEN = 12
 MIN_OPAQUE = 8
 MAX_WORD = 15
 MAX_MIXED = 2
-"""A value with more segments that mix letters and digits is treated as a key, like `AB12-CD34-EF56`."""
+"""The maximum number of segments that mix letters and digits in an ordinary value. A value with more, such as
+`AB12-CD34-EF56`, is treated as a key.
+"""
 
 SECRET_NAME = re.compile(
     r"passw|passphrase|secret|mnemonic|credential|private|(?:api|access|auth)[_-]?token"
@@ -37,9 +39,9 @@ SHORT_OR_NUMERIC = re.compile(r"[0-9A-Za-z]{0,6}|\d{1,24}")
 
 
 def secrets_in_credential(text: str) -> Iterator[Secret]:
-    """Yield a value that is a secret by its role, and the parts of it that may appear alone.
+    """Yield a credential such as a key, password or token, and the parts of it that may appear on their own.
 
-    Parts are the token after `Bearer`, the lines of a PEM key, or the keys in a list.
+    Examples of such parts are the token after `Bearer`, the lines of a PEM key, and the keys in a list.
     """
     yield Secret(text.strip())
     yield from (Secret(part) for part in SEPARATORS.split(text) if _is_opaque(part))
@@ -86,9 +88,9 @@ def secrets_in_command(arguments: tuple[str, ...]) -> Iterator[Secret]:
 
 
 def secrets_in_environment(environment: Mapping[str, str]) -> dict[str, list[Secret]]:
-    """Return each variable's secrets.
+    """Return the secrets in each environment variable.
 
-    A variable whose name starts with `PUBLIC_` declares its value public, also where other variables contain it.
+    The value of a variable whose name starts with `PUBLIC_` is never a secret, even if another variable contains it.
     """
     public = {value.strip() for name, value in environment.items() if name.startswith(PUBLIC_PREFIX)}
     return {
@@ -129,7 +131,9 @@ def _is_named_secret(name: str, value: str) -> bool:
 
 
 def _is_path(value: str) -> bool:
-    """Return True if the value is a file path. A base64 key may also start with a slash, but not followed by a word."""
+    """Return True if the value looks like a file path: a slash followed by a word. A leading slash is not enough,
+    because base64 keys can start with one.
+    """
     return PATH.fullmatch(value) is not None and re.match(r"[~.]|/[A-Za-z][a-z]*(?:/|$)", value) is not None
 
 

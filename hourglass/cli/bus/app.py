@@ -47,7 +47,7 @@ async def init(
         typer.Option(
             "--operator-set",
             help="Operator set, as AVS/NUMBER or as a NUMBER in the state machine's AVS. Required on the "
-            "first run. *",
+            "first run, and saved for later runs.",
         ),
     ] = None,
     operators: Annotated[
@@ -67,7 +67,9 @@ async def init(
     observers: Annotated[
         list[str] | None,
         typer.Option(
-            "--observer", help="Name of a read-only node, which can read all messages but not publish. *"
+            "--observer",
+            help="Name of a read-only node, which can read all messages but not publish. Saved for later "
+            "runs.",
         ),
     ] = None,
     public_keys: Annotated[
@@ -83,8 +85,8 @@ async def init(
         list[str] | None,
         typer.Option(
             "--host",
-            help="Host name or address of a standalone server. Nodes connect to the first one given. "
-            "Default: localhost. *",
+            help="Host name or address of a standalone server. If you give several, nodes connect to the "
+            "first. Default: localhost. Saved for later runs.",
         ),
     ] = None,
     servers: Annotated[
@@ -92,8 +94,9 @@ async def init(
         typer.Option(
             "--server",
             metavar="NAME=HOST",
-            help="Server in a cluster of three or five. Separate additional host names or addresses with "
-            "commas. *",
+            help="Name and host of a NATS cluster server. Repeat the option for each of the cluster's "
+            "three or five servers. If a server has several host names, separate them with commas. "
+            "Saved for later runs.",
         ),
     ] = None,
     leaves: Annotated[
@@ -101,29 +104,37 @@ async def init(
         typer.Option(
             "--leaf",
             metavar="NAME=HOST",
-            help="Leaf server: a site-local server that links to the main servers. *",
+            help="Name and host of a leaf server, which is a site-local NATS server that links to the main "
+            "servers. Saved for later runs.",
         ),
     ] = None,
     behind: Annotated[
         list[str] | None,
-        typer.Option("--behind", metavar="NODE=LEAF", help="Connect this node through this leaf server. *"),
+        typer.Option(
+            "--behind",
+            metavar="NODE=LEAF",
+            help="Connect NODE to the bus through the leaf server LEAF. Saved for later runs.",
+        ),
     ] = None,
     port: Annotated[
-        int | None, typer.Option(min=1, max=65_535, help="Port that nodes connect to. Default: 4222. *")
+        int | None,
+        typer.Option(
+            min=1, max=65_535, help="Port that nodes connect to. Default: 4222. Saved for later runs."
+        ),
     ] = None,
     listen: Annotated[
         str | None,
         typer.Option(
             metavar="ADDRESS",
             help="Listen address of a standalone server. Default: 127.0.0.1 if every --host is a loopback "
-            "address, otherwise 0.0.0.0. In a container, use 0.0.0.0. *",
+            "address, otherwise 0.0.0.0. In a container, use 0.0.0.0. Saved for later runs.",
         ),
     ] = None,
     with_former_keys: Annotated[
         bool,
         typer.Option(
             "--with-former-keys",
-            help="Keep accepting the keys that this run replaces until the next run, so that no node is "
+            help="Keep replaced keys valid until the next run of this command, so that no node is "
             "disconnected.",
         ),
     ] = False,
@@ -131,14 +142,16 @@ async def init(
         Path | None,
         typer.Option(
             "--installed-in",
-            help="Directory where each node's files are installed on its host. Default: /etc/hourglass. *",
+            help="Directory where each node's files are installed on its host. Default: /etc/hourglass. "
+            "Saved for later runs.",
         ),
     ] = None,
     servers_installed_in: Annotated[
         Path | None,
         typer.Option(
             "--servers-installed-in",
-            help="Directory where a cluster or leaf server's files are installed. Default: /etc/nats. *",
+            help="Directory where a cluster or leaf server's files are installed. Default: /etc/nats. "
+            "Saved for later runs.",
         ),
     ] = None,
     output: Output = Format.table,
@@ -149,8 +162,8 @@ async def init(
     Run this command again whenever an operator set changes, then reload the servers. Existing nodes keep their keys,
     new nodes get a key, and removed nodes lose access. The command prints the changes.
 
-    Options marked * are saved between runs. Omit an option to keep its saved value, repeat it to give several values,
-    or pass an empty value to clear it.
+    Some options are saved for later runs. Omit such an option to keep its saved value, repeat it to give several
+    values, or pass an empty value to clear it.
     """
     options = load_options(
         folder,

@@ -79,7 +79,7 @@ class _ValueParser:
 
     def _parse_member(self, parts: tuple[AbiType, ...], index: int) -> Any:
         if index >= len(parts):
-            raise ValueError(f"more than {len(parts)} values")
+            raise ValueError(f"the tuple has more than {len(parts)} values")
         return self._parse_value(parts[index])
 
     def _parse_sequence(self, opening: str, closing: str, value: Callable[[int], Any]) -> list[Any]:

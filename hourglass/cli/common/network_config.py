@@ -37,7 +37,7 @@ class NetworkConfig(StrictModel):
         for value in values:
             parts = urlsplit(value)
             if parts.scheme not in ("http", "https") or not parts.hostname:
-                raise ValueError("write a URL like http://127.0.0.1:9000")
+                raise ValueError("expected an HTTP or HTTPS URL like http://127.0.0.1:9000")
         return tuple(value.rstrip("/") for value in values)
 
     @model_validator(mode="after")

@@ -15,7 +15,7 @@ class Screen(Console):
     """A console that escapes control characters in printed text. Its own colours still work."""
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
-        """Render as Rich does, without control characters in texts."""
+        """Render like Rich's console, but escape control characters in the text."""
         for segment in super().render(renderable, options):
             yield segment if segment.control else Segment(sanitize_for_terminal(segment.text), segment.style)
 

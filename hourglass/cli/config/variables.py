@@ -35,7 +35,9 @@ NESTING_SEPARATOR = "__"
 NULL_VALUE = "null"
 """The value that unsets an optional setting."""
 TYPO_SIMILARITY_CUTOFF = 0.85
-"""Minimum similarity (0 to 1) to a setting at which a name without a double underscore is reported as a misspelling."""
+"""How similar (0 to 1) a variable's name must be to a setting's name to be reported as a misspelling. This applies only
+to names without a double underscore.
+"""
 
 
 @dataclass(frozen=True, slots=True)

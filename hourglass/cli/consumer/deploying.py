@@ -105,8 +105,8 @@ class ConsumerDeployer:
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
         """Deploy a consumer contract, or reuse an identical existing deployment.
 
-        `arguments` are the constructor arguments that follow the three that all consumers share. Raises ConfigError or
-        ChainError.
+        Every consumer's constructor starts with the same three arguments, which this method supplies. `arguments` holds
+        the remaining ones. Raises ConfigError or ChainError.
         """
         if self.remote_creator is not None:
             contract, arguments = f"Remote{contract}", (*arguments, str(self.remote_creator))

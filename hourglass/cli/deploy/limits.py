@@ -6,7 +6,7 @@ from hourglass.cli.common.arguments import parse_duration_option
 from hourglass.cli.common.usage_errors import invalid_config
 
 MIN_TABLE_AGE_S = 60
-"""A shorter age is probably a typo with a missing unit, such as "10" for "10d"."""
+"""The smallest accepted `--max-table-age`. A smaller value probably lacks its unit, such as "10" for "10d"."""
 
 
 def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:

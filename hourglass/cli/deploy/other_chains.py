@@ -111,7 +111,10 @@ async def remote_deliveries(
     payer = await _connect_payer(context, rpc_url)
     destination = payer.chain
     if destination.chain_id == source_chain.chain_id:
-        raise invalid_config(f"{masked(rpc_url)} is the state machine's own chain, {source_chain.chain_id}.")
+        raise invalid_config(
+            f"{masked(rpc_url)} serves the state machine's own chain, {source_chain.chain_id}. Pass an RPC "
+            "endpoint of the destination chain."
+        )
     await require_verifier(destination, verifier)
     trust_parameters = str(verifier), is_ecdsa, (str(avs_address), operator_set), threshold_bps
     code = load_contract("RemoteDeliveriesWithLimits").creation(

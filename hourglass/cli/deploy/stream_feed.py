@@ -32,7 +32,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
 TABLE_OVERLAP_S = 8 * 86_400
 """How long a feed still accepts a superseded operator table. EigenLayer transports a new table each week."""
 TRANSPORT_DELAY_S = DAY_S
-"""The delay in transporting an operator table that the default maximum table age tolerates."""
+"""A margin added to the default maximum table age, in case EigenLayer transports an operator table late."""
 
 
 async def stream_feed(

@@ -165,9 +165,10 @@ class _ContractScanner:
         return results
 
     async def _read_identifying_code(self, chain: EvmChain, address: Address) -> bytes:
-        """Read the bytecode that identifies a contract.
+        """Read the bytecode that identifies a contract's release.
 
-        For `Schedules`, read the code at `eventSchedule()` instead, because that is where its releases differ.
+        For `Schedules`, this is the code of the contract that `eventSchedule()` returns, because releases differ only
+        there.
         """
         schedules = self.config.schedules
         if chain is self.source_chain and schedules is not None and address == Address.parse(schedules):

@@ -18,8 +18,8 @@ MEBIBYTE = 1024 * 1024
 LOW_SPACE_BYTES = 500 * MEBIBYTE
 """The free space below which the check warns. Each phase needs about 1 KB, or up to 32 KB with the largest results."""
 DISK_FULL_BYTES = 10 * MEBIBYTE
-"""The free space below which the disk counts as full. Other programs may use the rest quickly, and each write needs
-room for a rollback.
+"""The free space below which the disk counts as full. It is above zero because other programs may quickly use the rest,
+and because each write needs room for a rollback.
 """
 CLOCK_SKEW_S = 60
 """The tolerated skew between the local clock and chain time, which may be a few blocks behind."""

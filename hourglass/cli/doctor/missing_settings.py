@@ -19,7 +19,9 @@ from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 NEXT_NONCES = 16
-"""Deployment scripts create both contracts within this many transactions after the state machine."""
+"""The number of deployer nonces to probe after the state machine's deployment. The deployment scripts create
+`Deliveries` and `Schedules` within this range.
+"""
 IDENTIFYING_CALLS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
 """For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""
 

@@ -20,8 +20,8 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 RECENT_BLOCKS = Span(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
 STALE_WARNING_S = 6 * 3_600
-"""The remaining table lifetime below which the check warns, as the alert does. Capped at a quarter of the table's total
-lifetime.
+"""The check warns if an operator table expires within this time. The threshold matches the corresponding alert, and is
+capped at a quarter of the table's lifetime.
 """
 ALLOCATE_ADVICE = "Allocate stake to the operator set, and wait for its next table."
 JOIN_ECDSA_ADVICE = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."

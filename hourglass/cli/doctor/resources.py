@@ -42,13 +42,15 @@ class OpenedResource(Generic[T]):
     outcome: T | HourglassError
 
     def get(self) -> T:
-        """Return the resource. Raises OutOfReachError if it could not be opened."""
+        """Return the resource. Raises ResourceUnavailableError if it could not be opened."""
         if isinstance(self.outcome, HourglassError):
             raise ResourceUnavailableError(self.label)
         return self.outcome
 
     def get_or_raise_cause(self) -> T:
-        """Return the resource, or raise the original HourglassError. For the check that reports that error."""
+        """Return the resource, or raise the HourglassError that occurred when opening it. Use this in the check that
+        reports that error.
+        """
         if isinstance(self.outcome, HourglassError):
             raise self.outcome
         return self.outcome
@@ -75,7 +77,9 @@ class NodeResources:
 
     @property
     def network_settings(self) -> NetworkNodeConfig:
-        """The settings of an agent or aggregator. Raises OutOfReachError for a signer, which has no chain or bus."""
+        """The settings of an agent or aggregator. Raises ResourceUnavailableError for a signer, which has no chain or
+        bus.
+        """
         if isinstance(self.settings, SignerConfig):
             raise ResourceUnavailableError("a chain and a bus")
         return self.settings

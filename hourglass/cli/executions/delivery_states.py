@@ -28,8 +28,8 @@ UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 UP_TO_DATE = "up to date"
 FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
-"""Priority of feed states. If aggregators disagree, the highest wins, because an aggregator that has already tried an
-update knows more.
+"""The priority of each feed state, for when aggregators report different states. States that follow an update attempt
+rank higher, because they carry more information.
 """
 
 

@@ -20,7 +20,7 @@ from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
-"""Matches a schedule's address. An execution ID prefix of exactly 40 digits is too unlikely to conflict."""
+"""Matches a schedule's address. A 40-digit execution ID prefix would also match, but users are unlikely to type one."""
 EMPTY_EXECUTION_FIELDS = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
 
 

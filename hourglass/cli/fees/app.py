@@ -199,7 +199,7 @@ def wei_of(text: str) -> int:
     """Parse an ether amount into wei. Raises ConfigError(INVALID_CONFIG) if the amount is invalid or too large."""
     amount = ETHER.parse_amount(text)
     if amount > MAX_AMOUNT_WEI:
-        raise invalid_config(f"{text} ether is more than exists.")
+        raise invalid_config(f"{text} ether is more than the total supply of ether.")
     return amount
 
 

@@ -226,7 +226,7 @@ def registration(
         case None, Path():
             key_registration = asyncio.run(_register_with_agent_key(agent_config, kind, *registration_args))
         case _:
-            raise typer.BadParameter("use either a keystore or --agent-config")
+            raise typer.BadParameter("pass either a keystore or --agent-config, but not both")
     show_record(
         output,
         {

@@ -245,7 +245,7 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
     schedule = await account.schedules.get_overview(parse_address_argument(address))
     if schedule.creator != account.address:
         raise invalid_config(
-            f"{schedule.creator} has registered {schedule.workflow!r}: only that account can do this."
+            f"Only {schedule.creator}, the account that registered {schedule.workflow!r}, can run this command."
         )
     deliveries = await require_deliveries(account.chain, account.network.chain)
     await account.send(deliveries.build_set_starter_call(schedule.schedule))

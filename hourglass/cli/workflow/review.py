@@ -111,7 +111,7 @@ async def _check_deliveries(
 ) -> tuple[Address | None, tuple[Finding, ...]]:
     """Return the Deliveries contract's address, and findings about the workflow's deliveries.
 
-    Reports an error if the contract is missing, and a warning for each consumer that third-party executions can drive.
+    A missing contract is an error. Each consumer that would accept results of third-party executions gets a warning.
     """
     try:
         deliveries = await deliveries_for(definition, chain, network.chain)

@@ -58,7 +58,7 @@ class TriggerInput:
 
     def __post_init__(self) -> None:
         if self.data is not None and (self.price is not None or self.approvals is not None):
-            raise invalid_config("Use either --data, or --price and --approvals.")
+            raise invalid_config("--data cannot be combined with --price or --approvals.")
 
 
 @dataclass(frozen=True, slots=True)
