@@ -131,8 +131,10 @@ def _is_named_secret(name: str, value: str) -> bool:
 
 
 def _is_path(value: str) -> bool:
-    """Return True if the value looks like a file path: a slash followed by a word. A leading slash is not enough,
-    because base64 keys can start with one.
+    """Return True if the value looks like a file path.
+
+    A path starts with `~`, a dot, or a slash followed by a word. A slash is not enough, because base64 keys can start
+    with one.
     """
     return PATH.fullmatch(value) is not None and re.match(r"[~.]|/[A-Za-z][a-z]*(?:/|$)", value) is not None
 

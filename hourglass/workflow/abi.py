@@ -23,8 +23,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, to_address
 
 WORD = 32
 MAX_DECODED_BYTES = 2**21
-"""The maximum number of bytes that decoding one value may read. Offsets can point to the same bytes repeatedly, so
-without a limit a few kilobytes could decode to hundreds of megabytes.
+"""The number of bytes that decoding may read, unless the data itself is longer. Offsets can point to the same bytes
+repeatedly, so without a limit a few kilobytes could decode to hundreds of megabytes.
 """
 UINT64 = "24xQ"
 UINT_FORMATS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}

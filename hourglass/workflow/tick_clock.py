@@ -19,9 +19,9 @@ TOLERANCE_S = 1
 def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
     """Return the time for scheduling ticks, in Unix seconds.
 
-    `newest` is the head block's timestamp, and `open_for_s` is the time since the node first saw that block. Their sum
-    estimates the chain's current time. The function returns the local `clock`, unless that clock is behind the estimate
-    or more than `LEAD_S` ahead of `newest`. In those cases it returns the estimate.
+    `newest` is the head block's timestamp, and `known_s` is the time since the node first saw that block (capped at
+    `LEAD_S`). Their sum estimates the chain's current time. The function returns the local `clock`, unless that clock
+    is behind the estimate or more than `LEAD_S` ahead of `newest`. In those cases it returns the estimate.
     """
     lower_bound = newest + min(max(known_s, 0.0), LEAD_S)
     return clock if lower_bound <= clock <= newest + LEAD_S else lower_bound

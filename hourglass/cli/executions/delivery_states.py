@@ -28,8 +28,8 @@ UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 UP_TO_DATE = "up to date"
 FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
-"""The priority of each feed state, for when aggregators report different states. States that follow an update attempt
-rank higher, because they carry more information.
+"""The priority of each feed state. If aggregators report different states, the highest is shown, because an aggregator
+that has already tried to update the feed has more information.
 """
 
 
