@@ -58,7 +58,7 @@ def test_the_price_is_known_before_and_paid_by_register_and_execute(shell: Shell
     earned = shell.ask("fees", "show", str(RECIPIENT))["credit in ether"]
     assert shell.ask("workflow", "register", f"{SINGLE}:single", "--again")["fee"] == "0.003 ETH"
     refused = shell.refused("workflow", "execute", "single", "--max-fee", "0.0099")
-    assert f"The fee is {FEE}, and the limit is 0.0099" in refused
+    assert f"The fee is {FEE}, which exceeds the limit of 0.0099" in refused
     dear = shell.refused("workflow", "register", f"{SINGLE}:single", "--again", "--max-fee", "0")
     assert "The fee is 0.003 ETH" in dear
 

@@ -83,7 +83,7 @@ async def test_a_network_gets_another_chain_command_by_command(
         save()
         assert (await ask(network, "deploy", "reports"))["gas used"] == 0
 
-        with pytest.raises(ConfigError, match="is the state machine's own chain"):
+        with pytest.raises(ConfigError, match="serves the state machine's own chain"):
             await ask(network, "deploy", "remote-deliveries", home.rpc_url, "--operator-set", OWN_SET)
         for flag, value in (("--min-stake", "151"), ("--max-table-age", "14d")):
             with pytest.raises(ConfigError, match=flag):

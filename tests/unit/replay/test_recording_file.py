@@ -86,7 +86,7 @@ def test_a_small_file_cannot_take_gigabytes() -> None:
 def test_events_that_cannot_follow_each_other_are_refused() -> None:
     for events, why in (
         (RECORDING.events[1:], "does not start an execution"),
-        ((RECORDING.events[0], *RECORDING.events), "starts twice"),
+        ((RECORDING.events[0], *RECORDING.events), "has a second start event"),
         ((RECORDING.events[0], *RECORDING.events[2:]), "PENDING to COMPLETED"),
     ):
         with pytest.raises(ConfigError, match=why):

@@ -97,7 +97,7 @@ def test_parts_that_share_their_bytes_are_refused_before_they_fill_the_memory(de
     """128 kB would otherwise become 100 MB."""
     words = [32, 1_024, *[1_024 * 32] * 1_024, 98_000]
     data = b"".join(word.to_bytes(32, "big") for word in words) + bytes(98_016)
-    with pytest.raises(ValueError, match="share too many"):
+    with pytest.raises(ValueError, match="expands too much"):
         decoder(["bytes[]"], data)
 
 
@@ -105,7 +105,7 @@ def test_every_part_counts_that_is_read_again() -> None:
     """Each item of the list is the same tuple, most of which is no text and no list."""
     words = [32, 1_000, *[1_000 * 32] * 1_000, *[7] * 100, 101 * 32, 0]
     data = b"".join(word.to_bytes(32, "big") for word in words)
-    with pytest.raises(ValueError, match="share too many"):
+    with pytest.raises(ValueError, match="expands too much"):
         decode_loosely(["(uint256[100],bytes)[]"], data)
 
 

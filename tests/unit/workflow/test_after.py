@@ -70,7 +70,7 @@ def test_a_phase_is_named_by_itself_or_by_its_names() -> None:
 
 def test_what_could_never_start_is_refused() -> None:
     desk = workflow("desk")
-    with pytest.raises(DefinitionError, match="never end"):
+    with pytest.raises(DefinitionError, match="start another one forever"):
         desk.after(desk, "price")
     with pytest.raises(DefinitionError, match="no phase 'update'"):
         desk.after(workflow("oracle"), "update")

@@ -183,12 +183,12 @@ def test_impossible_options_are_refused_in_a_sentence(options: dict[str, Any], c
         ({"operator_set": "one"}, "write its operator set as its number"),
         (
             {"threshold": 67},
-            '67 basis points are 0.67 % of the stake. Write "67%", or "0.67%" if you mean it',
+            '67 basis points is only 0.67 % of the stake. Write "67%", or "0.67%" if you intend',
         ),
         ({"after": "observe"}, "write `after` as a list, such as `after=[observe]`"),
         ({"required_stake": 1e18}, "write its required stake as a whole number, not 1e+18"),
         ({"attempts": "3"}, "write its attempts as a whole number, not '3'"),
-        ({"stored": False}, '`stored` is "bytes" or "hash", not False'),
+        ({"stored": False}, '`stored` must be "bytes" or "hash", not False'),
         ({"metadata": "ETH"}, "write its metadata as bytes, not 'ETH'"),
     ],
 )
@@ -219,7 +219,7 @@ def test_a_handler_that_could_never_be_called_is_refused() -> None:
     workflow: Any = Workflow("w")
     with pytest.raises(DefinitionError, match=r"write `async def lonely\(ctx: Context\)`"):
         workflow.immediate(**COMMON)(lonely)
-    with pytest.raises(DefinitionError, match="`lonely` is called with only its context"):
+    with pytest.raises(DefinitionError, match="`lonely` must accept the context as its only argument"):
         workflow.conditional(**COMMON, when=price_above(1), watch=lonely)(act)
 
 
@@ -284,7 +284,7 @@ def test_how_often_a_condition_is_looked_at_has_limits_and_is_no_part_of_the_def
             compiled(look_every=given)
     with pytest.raises(DefinitionError, match="write a time as"):
         compiled(look_every="often")
-    with pytest.raises(DefinitionError, match="only applies to operators"):
+    with pytest.raises(DefinitionError, match="only applies to conditions that operators check"):
         compiled(look_every="5s", triggered_by="source")
 
 

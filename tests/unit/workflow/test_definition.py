@@ -134,7 +134,7 @@ def test_a_mistyped_address_is_known_by_its_capitals_before_it_stands_on_chain_f
 
 def test_a_phase_whose_result_is_compared_is_not_named_by_its_name() -> None:
     name: Any = "price"
-    with pytest.raises(DefinitionError, match=r"use the phase itself.*not its name 'price'"):
+    with pytest.raises(DefinitionError, match=r"pass the phase object.*not its name 'price'"):
         result_above(name, 5)
 
 

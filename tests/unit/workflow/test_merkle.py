@@ -41,7 +41,7 @@ def test_no_other_value_passes_by_a_proof_of_one(
     proof = merkle_proof(values, data.draw(st.sampled_from(values)))
     if other not in values:
         assert not verifies(proof, merkle_root_of(values), other)
-        with pytest.raises(ValueError, match="not among"):
+        with pytest.raises(ValueError, match="not a leaf"):
             merkle_proof(values, other)
 
 
@@ -76,7 +76,7 @@ def test_a_proof_is_as_long_as_a_complete_tree_is_deep(count: int) -> None:
 def test_of_one_value_the_root_is_its_leaf_and_its_proof_is_empty() -> None:
     assert merkle_root_of([b"only"]) == keccak(keccak(b"only"))
     assert merkle_proof([b"only"], b"only") == ()
-    with pytest.raises(ValueError, match="needs a value"):
+    with pytest.raises(ValueError, match="empty list"):
         merkle_root_of([])
 
 

@@ -157,7 +157,7 @@ def test_an_author_s_own_rule_is_a_reducer_of_that_name() -> None:
 
     assert first.name == "first/1"
     assert first.reduce(seen((4, 1), (3, 1))) == 3
-    with pytest.raises(DefinitionError, match="needs a unique name"):
+    with pytest.raises(DefinitionError, match="name must not be empty"):
         reducer("")(lambda observations: 1)
 
 

@@ -78,7 +78,7 @@ def test_a_sum_is_right_or_refused(given_values: list[Weighed[int]]) -> None:
     if SMALLEST <= expected <= LARGEST:
         assert total.reduce(given_values) == expected
     else:
-        with pytest.raises(ValueError, match="outside int256"):
+        with pytest.raises(ValueError, match="outside the int256 range"):
             total.reduce(given_values)
 
 
@@ -86,7 +86,7 @@ def test_a_sum_may_reach_the_ends_of_int256_and_not_pass_them() -> None:
     assert total.reduce(seen((LARGEST - 1, 1), (1, 1))) == LARGEST
     assert total.reduce(seen((SMALLEST + 1, 1), (-1, 1))) == SMALLEST
     for step in (1, -1):
-        with pytest.raises(ValueError, match="outside int256"):
+        with pytest.raises(ValueError, match="outside the int256 range"):
             total.reduce(seen((LARGEST if step > 0 else SMALLEST, 1), (step, 1)))
 
 
@@ -94,5 +94,5 @@ def test_a_sum_may_reach_the_ends_of_int256_and_not_pass_them() -> None:
 def test_means_of_the_largest_values_do_not_overflow_on_the_way(rule: Reducer[int]) -> None:
     assert rule.reduce(seen((LARGEST, 2**200), (LARGEST, 2**200))) == LARGEST
     assert rule.reduce(seen((SMALLEST, 2**200), (SMALLEST, 1))) == SMALLEST
-    with pytest.raises(ValueError, match="outside int256"):
+    with pytest.raises(ValueError, match="outside the int256 range"):
         rule.reduce(seen((LARGEST + 1, 1)))

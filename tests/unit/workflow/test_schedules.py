@@ -50,7 +50,7 @@ def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -
         (0, "at least one second"),
         ("61 * * * *", "Bad minute"),
         ("0 0 L * 5", "five fields of crontab"),
-        ("0 0 1,L * *", "L only for the month's last day"),
+        ("0 0 1,L * *", "`L` is supported only on its own"),
         ("0 0 LW * *", "five fields of crontab"),
         ("@reboot", "write one of @hourly"),
         ("0 0 * * 5#2", "five fields of crontab"),
@@ -61,7 +61,7 @@ def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -
         ("*/30 * * * * * *", "Write the interval '30s'"),
         ("15 30 9 * * 1-5", r"on the minute. Write '30 9 \* \* 1-5'"),
         ("0 12 * * * 2027", r"no year. Write '0 12 \* \* \*' with `starts=`"),
-        ("@every 1h/5m", 'write "1h", and .* `starts=`'),
+        ("@every 1h/5m", 'Write "1h", and .* `starts=`'),
         ("0 0 12 ? * 2", "weekdays by name"),
     ],
 )

@@ -233,7 +233,7 @@ def test_a_tick_s_value_is_a_flag_and_the_value_s_bytes(stop: bool, value: bytes
 
 @pytest.mark.parametrize("data", [b"", b"\x02", b"\x02value", b"\xff"])
 def test_any_other_flag_is_refused(data: bytes) -> None:
-    with pytest.raises(ValueError, match="must begin with 0 or 1"):
+    with pytest.raises(ValueError, match="stop flag byte of 0 or 1"):
         TickValue.decode(data)
 
 

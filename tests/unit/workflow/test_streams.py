@@ -83,10 +83,10 @@ def test_a_feed_needs_a_stream_and_a_rule(options: Any, words: str) -> None:
 @pytest.mark.parametrize(
     ("share", "age", "words"),
     [
-        (0.5, "1h", 'write the share as "0.5%"'),
-        ("none", "1h", 'write the share as "0.5%"'),
+        (0.5, "1h", 'must be a percentage such as "0.5%"'),
+        ("none", "1h", 'must be a percentage such as "0.5%"'),
         ("0.005%", "1h", "two decimals"),
-        ("101%", "1h", "up to 100%"),
+        ("101%", "1h", "at most 100%"),
         ("1%", 0, "1 s to 7 days"),
         ("1%", "8d", "1 s to 7 days"),
         ("1%", "an hour", "write `or_older_than` as"),

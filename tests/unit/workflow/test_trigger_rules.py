@@ -134,9 +134,9 @@ def test_a_result_that_nobody_speaks_of_compares_to_nothing() -> None:
 
 
 def test_facts_have_one_result_per_dependency() -> None:
-    with pytest.raises(ValueError, match="each dependency"):
+    with pytest.raises(ValueError, match="must have the same length"):
         replace(FACTS, results=())
-    with pytest.raises(ValueError, match="each dependency"):
+    with pytest.raises(ValueError, match="must have the same length"):
         replace(FACTS, present=(True, False, True))
 
 

@@ -357,7 +357,7 @@ def test_an_event_may_be_written_as_in_its_contract() -> None:
 def test_a_function_may_look_at_an_event_s_arguments() -> None:
     large = chain_event(ALICE, TRANSFER, None, BOB, where=lambda sender, receiver, amount: amount > 5)
     assert describe(large).endswith("and arguments that the workflow's code accepts")
-    with pytest.raises(TriggerError, match="use it only in a phase's `when`"):
+    with pytest.raises(TriggerError, match="use `where` only in a phase's `when`"):
         encode(large)
     for wrong, said in ((lambda amount: True, "the 3 arguments"), (waits, "without `async`")):
         with pytest.raises(TriggerError, match=said):

@@ -138,7 +138,7 @@ def test_a_spoilt_ballot_counts_as_abstaining(spoilt: list[int]) -> None:
 
 def test_stake_that_no_int256_holds_is_refused() -> None:
     assert vote_counts(choices=1).reduce(votes(([0], 2**255 - 1))) == [2**255 - 1, 0]
-    with pytest.raises(ValueError, match="outside int256"):
+    with pytest.raises(ValueError, match="outside the int256 range"):
         vote_counts(choices=1).reduce(votes(([0], 2**255)))
 
 

@@ -111,9 +111,9 @@ def test_each_chain_has_one_contract() -> None:
     assert phase.consumer == Consumer(GUARD)
     assert phase.remote_consumers == (Consumer(FEED, chain_id=10),)
     for given in ([FEED, GUARD], [Consumer(FEED, chain_id=10), Consumer(GUARD, chain_id=10)]):
-        with pytest.raises(DefinitionError, match="one contract on each chain"):
+        with pytest.raises(DefinitionError, match="only one per chain"):
             oracle(given, None)
-    with pytest.raises(DefinitionError, match="only a consumer on another chain"):
+    with pytest.raises(DefinitionError, match="only be set for a consumer on another chain"):
         oracle(Consumer(FEED, confirmations=5), None)
     with pytest.raises(DefinitionError, match="a chain ID must be at least 1"):
         oracle(Consumer(FEED, chain_id=0), None)

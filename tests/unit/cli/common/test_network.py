@@ -108,8 +108,8 @@ def test_operators_have_their_names_and_aggregators_are_asked_however_they_are_w
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("aggregators: ['127.0.0.1:9000']", "`aggregators`: write a URL like http://"),
-        ("names: {anna: '0x" + "22" * 20 + "'}", "`names.anna`: an address starts with 0x"),
+        ("aggregators: ['127.0.0.1:9000']", "`aggregators`: expected an HTTP or HTTPS URL like http://"),
+        ("names: {anna: '0x" + "22" * 20 + "'}", "`names.anna`: an address must start with 0x"),
     ],
 )
 def test_an_aggregator_or_a_name_that_could_never_be_found_is_refused(

@@ -91,7 +91,7 @@ def refusal(tmp_path: Path, text: str, model: type[BaseModel] = NetworkConfig) -
         # Rules of this project's own
         (
             CHAIN.replace("0x", "s3cr3t"),
-            "line 4, column 3: `chain.state_machine`: an address starts with 0x: ….",
+            "line 4, column 3: `chain.state_machine`: an address must start with 0x, got ….",
         ),
         (
             CHAIN + "  quorum: 2\n",

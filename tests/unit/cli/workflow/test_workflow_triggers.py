@@ -33,7 +33,7 @@ def refused(network: str, *arguments: str) -> str:
 @pytest.mark.parametrize("other", [("--price", "1"), ("--approvals", "file")], ids=" ".join)
 def test_complete_data_leaves_no_room_for_parts(network: str, other: tuple[str, str]) -> None:
     said = refused(network, "trigger", EXECUTION, "gate", "--data", "0x", *other)
-    assert "--price and --approvals" in said
+    assert "--price or --approvals" in said
 
 
 @pytest.mark.parametrize(
