@@ -16,6 +16,7 @@ from agent.handlers import Handlers
 from agent.performers.port import Reduction
 from agent.performers.reducing import BuiltinReducers
 from hourglass.bls.curve import Backend
+from hourglass.certificate.certificates import CACHED_OPERATOR_INFO, Certificate
 from hourglass.certificate.certification import (
     AnyCertificate,
     Entropy,
@@ -269,7 +270,7 @@ def _check_certificate(
     signed_hash = message_hash(slot, table.operator_set, attempt.terms.inputs_hash, completed.result)
     try:
         certificate = decode_certificate(table, attempt.certificate)
-        signed = verify_any(certificate, table, tools.backend)
+        signed = verify_any(certificate, table, tools.backend, _cached_non_signers(certificate))
     except (RefusedError, ValueError) as error:
         return differs(subject, f"the verifier would reject the certificate: {error}")
     if certificate.message_hash != signed_hash:
@@ -287,6 +288,14 @@ def _check_certificate(
     return _rebuild_certificate(attempt, certificate, signatures, tools)
 
 
+def _cached_non_signers(certificate: AnyCertificate) -> frozenset[int]:
+    """Return the non-signers whose proofs the aggregator omitted. Their keys and stake are taken from the table."""
+    witnesses = certificate.non_signer_witnesses if isinstance(certificate, Certificate) else ()
+    return frozenset(
+        witness.operator_index for witness in witnesses if witness.operator_info == CACHED_OPERATOR_INFO
+    )
+
+
 def _rebuild_certificate(
     attempt: RecordedAttempt, certificate: AnyCertificate, signatures: _VerifiedSignatures, tools: ReplayTools
 ) -> ReplayFinding:
@@ -301,10 +310,12 @@ def _rebuild_certificate(
             "not in the recording",
         )
     signer_signatures = {signer: known[signer] for signer in signers}
-    if (
-        certify_or_blame(table, certificate.message_hash, signer_signatures, tools.backend, tools.entropy)
-        == certificate
-    ):
+    rebuilt = certify_or_blame(
+        table, certificate.message_hash, signer_signatures, tools.backend, tools.entropy
+    )
+    if isinstance(rebuilt, Certificate):
+        rebuilt = rebuilt.without_proofs_of(_cached_non_signers(certificate))
+    if rebuilt == certificate:
         return exact(
             subject, f"rebuilt from {len(signers)} signatures, and identical to the on-chain certificate"
         )

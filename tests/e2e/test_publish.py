@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from commands import refusal, run
 from local_network_driver import LocalNetworkDriver
 
@@ -45,6 +46,11 @@ async def price(ctx: Context) -> int:
 @escrow.conditional(operator_set=1, threshold="66.67%", timeout="1h", when=price_above(0), triggered_by="source")
 async def settle(ctx: Context) -> int:
     return {code}
+"""
+ONE_OFF_PHASE = """
+@ticker.immediate(operator_set=1, threshold="66.67%", timeout=60)
+async def pay(ctx: Context) -> int:
+    return 1
 """
 PRICE_DATA = abi.encode(["uint256"], [1])
 
@@ -249,3 +255,47 @@ async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_p
         assert ([row["new"] for row in again["workflows"]], again["streams"]) == ([False, False], [])
         (row,) = await author.ask("status", moved["replacement"])
         assert row["release"] == again["digest"]
+
+
+@pytest.mark.soak
+async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_it_cannot_replace(
+    tmp_path: Path,
+) -> None:
+    async with author_on(tmp_path, *accepting(1)) as author:
+        network, file = author.play.network, author.folder / "workflow.py"
+        # Agents find the bundle on the bus, so they never request this URL of the test's own aggregator.
+        mirror = f"{network.api_url.replace('http', 'https')}/release.tar"
+        await author.ask("release", "publish")
+        await author.ask("release", "publish", "--mirror", mirror)
+        assert [row["mirrors"] for row in await author.ask("release", "list")] == [[mirror]]
+        own, chain = str(await author.client.execute(author.ticker)), author.play.config.chain
+        async with Client(chain.rpc_url, chain.state_machine, network.anvil.accounts[-1].secret) as other:
+            foreign = str(await other.execute(author.ticker, b"other", str(author.play.admin.address)))
+
+        file.write_text(SOURCE.format(code="1 // 0", feed=""))
+        (stuck,) = (await author.ask("release", "publish", "--timeout", "25s", code=4))["streams"]
+        assert (stuck["execution"], stuck["state"]) == (own, "waiting")
+        (resumed,) = (await author.ask("release", "publish", "--timeout", "1s", code=4))["streams"]
+        assert resumed["replacement"] == stuck["replacement"]
+        assert await author.status(own) is ExecutionStatus.RUNNING
+        moved = (await author.ask("release", "rollback"))["streams"]
+        assert [row["execution"] for row in moved] == [own, stuck["replacement"]]
+        (replacement,) = {row["replacement"] for row in moved}
+
+        file.write_text(SOURCE.format(code=2, feed="") + ONE_OFF_PHASE)
+        finished = await author.run("release", "publish")
+        assert f"{replacement} continues on its own version" in " ".join(finished.stderr.split())
+        assert await author.status(replacement) is await author.status(foreign) is ExecutionStatus.RUNNING
+
+        settings = yaml.safe_load(network.network_file.read_text())
+        del settings["chain"]["releases"]
+        network.network_file.write_text(yaml.safe_dump(settings))
+        assert "hourglass deploy releases" in refusal(await author.run("release", "list"))
+        settings["chain"]["releases"] = chain.deliveries
+        network.network_file.write_text(yaml.safe_dump(settings))
+        assert "is not a Releases contract" in (await author.run("release", "list")).stderr
+        del settings["chain"]["releases"]
+        network.network_file.write_text(yaml.safe_dump(settings))
+        settings["chain"]["releases"] = (await author.ask("deploy", "releases"))["releases"]
+        network.network_file.write_text(yaml.safe_dump(settings))
+        assert await author.ask("release", "list") == []

@@ -57,7 +57,9 @@ def without_releases(file: Path) -> str:
     """Write a copy of a settings file that earlier releases accept, and return its path."""
     settings = yaml.safe_load(file.read_text())
     del settings["chain"]["releases"]
+    settings.pop("egress", None)
     if "api" in settings:
+        del settings["judge"]
         settings["api"] = {"port": 0}
     copy = file.with_name(f"old-{file.name}")
     copy.write_text(yaml.safe_dump(settings))
@@ -130,4 +132,6 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_refu
         assert (replayed.returncode, "reducer" in replayed.stdout) == (0, False), replayed.stdout
         logged = agent_log.read_text()
     assert "unknown_workflow" in logged
-    assert '"event": "signed"' not in logged
+    # Any agent signs the end of a series: it follows from the ticks' certificates, and needs no handler.
+    signed = [json.loads(line) for line in logged.splitlines() if '"event": "signed"' in line]
+    assert {(entry["phase"], entry.get("tick", 0)) for entry in signed} <= {(2, 0)}, signed
