@@ -50,7 +50,7 @@ async def test_mock_server_receives_the_request_with_its_secret(tmp_path: Path) 
     ("secrets", "mocks", "message"),
     [
         ({"APIKEY": "value"}, {}, "No workflow lists APIKEY"),
-        ({}, {"api.exmaple": "http://127.0.0.1:1"}, "Cannot mock 'api.exmaple'"),
+        ({}, {"apis.example": "http://127.0.0.1:1"}, "Cannot mock 'apis.example'"),
         ({}, {"api.example": "http://other.example:80"}, "as http://127.0.0.1:PORT"),
         ({}, {"api.example": "http://127.0.0.1:1@other.example"}, "as http://127.0.0.1:PORT"),
         ({}, {"api.example": "http://127.0.0.1:70000"}, "as http://127.0.0.1:PORT"),
