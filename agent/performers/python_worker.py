@@ -49,7 +49,8 @@ from hourglass.workflow.chain_reads import (
 )
 from hourglass.workflow.compiling import validate_dynamic_condition
 from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
-from hourglass.workflow.http import HttpRefusedError, HttpSession
+from hourglass.workflow.http import HttpRefusedError
+from hourglass.workflow.http_access import HttpSession
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import with_release

@@ -11,7 +11,7 @@ from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.context import Context
-from hourglass.workflow.http import HttpSession
+from hourglass.workflow.http_access import HttpSession
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

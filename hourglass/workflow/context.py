@@ -6,7 +6,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
-from hourglass.workflow.http import HttpAccess, HttpSession
+from hourglass.workflow.http_access import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, is_result, name_topics
 from hourglass.workflow.value_codecs import ValueType, decode_struct
