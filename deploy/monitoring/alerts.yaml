@@ -30,6 +30,23 @@ groups:
           summary: "The signatures of {{ $labels.instance }} do not count in operator set {{ $labels.operator_set }}."
           description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. After a new registration, wait for the next table."
 
+      - alert: HourglassReleaseWaits
+        expr: >-
+          hourglass_agent_releases{state=~"waiting_for_delay|waiting_for_approval"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} releases of {{ $labels.creator }} await review on {{ $labels.instance }}."
+          description: "`hourglass agent releases` lists them with their new permissions. Review each with `hourglass agent review`, then approve or reject it. With a delay, a release that you do not reject is accepted."
+
+      - alert: HourglassReleaseFails
+        expr: >-
+          hourglass_agent_releases{state=~"failed|missing_secret"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} accepted releases of {{ $labels.creator }} cannot run on {{ $labels.instance }}."
+          description: "`hourglass doctor` shows the cause, such as a missing secret or wheel. If only the creator can fix a release, reject it to end this alert."
+
       - alert: HourglassThresholdAtRisk
         expr: >-
           hourglass_aggregator_participating_stake_ratio < 0.05 + hourglass_aggregator_threshold_ratio and hourglass_aggregator_participating_stake_ratio < 1

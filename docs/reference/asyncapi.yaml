@@ -690,7 +690,7 @@ components:
       type: string
       format: binary
       minLength: 0
-      maxLength: 896
+      maxLength: 16384
     ecdsa_signature:
       type: string
       format: binary
@@ -868,7 +868,10 @@ components:
         - $ref: '#/components/schemas/uint32_field'
       - title: value
         allOf:
-        - $ref: '#/components/schemas/observed'
+        - type: string
+          format: binary
+          minLength: 0
+          maxLength: 896
       - title: signers
         allOf:
         - type: string
