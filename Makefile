@@ -61,6 +61,8 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 	$(BIN)/hourglass bench overhead
 	$(BIN)/hourglass bench endpoints
 	$(BIN)/hourglass bench commands
+	$(BIN)/hourglass bench sandbox
+	$(BIN)/hourglass bench releases
 
 soak: ## Run the extended test suite (one to two hours); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready

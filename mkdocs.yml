@@ -74,6 +74,8 @@ nav:
       - For workflow authors:
           - developers/start-a-project.md
           - developers/write-a-workflow.md
+          - developers/http-and-secrets.md
+          - developers/releases.md
           - developers/run-a-service.md
           - developers/act-on-results.md
           - developers/streams.md
@@ -85,6 +87,9 @@ nav:
       - For operators:
           - operators.md
           - operators/run-an-agent.md
+          - operators/releases.md
+          - operators/sandbox.md
+          - operators/secrets-and-egress.md
           - operators/run-an-aggregator.md
           - operators/configure-a-node.md
           - operators/keys.md
@@ -110,6 +115,7 @@ nav:
           - Phase types and limits: reference/phases.md
           - reference/reducers.md
           - Trigger conditions: reference/triggers.md
+          - reference/bundles.md
       - Nodes:
           - reference/commands.md
           - reference/configuration.md
