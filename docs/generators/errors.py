@@ -114,6 +114,7 @@ SECTIONS = (
             "schedules/EventSchedule.sol",
         ),
     ),
+    Section("Releases", "Errors of the `Releases` contract.", ("Releases.sol",)),
     Section(
         "Certificate verifiers",
         "Errors of EigenLayer's certificate verifiers, the BN254 library and the operator table Merkle tree. "
