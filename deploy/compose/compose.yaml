@@ -5,6 +5,11 @@
 #     docker compose run --rm hourglass workflow register /examples/price_oracle/workflow.py:quick
 #     docker compose run --rm hourglass workflow execute price-oracle-quick --input ETH/USD
 #
+# The operators accept your releases at once. To publish a project without dependencies, mount it into the CLI:
+#
+#     docker compose run --rm -v /path/to/project:/project:ro -w /project --entrypoint sh hourglass \
+#       -c "hourglass trust . && hourglass release publish"
+#
 # The web console is at http://localhost:9000/console/, and its access token is in network/user/console.token. Grafana
 # is at http://localhost:3000 and Prometheus at http://localhost:9090. Without registry access, see compose.local.yaml.
 #
@@ -68,7 +73,7 @@ services:
       hourglass network init /network --chain-url http://chain:8545 --aggregators 2
       --server nats-1 --server nats-2 --server nats-3
       --workflow /examples/price_oracle/workflow.py:quick
-      -e PRICE_FEED_URL=http://feed:8000/{name} --owner 10001
+      -e PRICE_FEED_URL=http://feed:8000/{name} --owner 10001 --accept-releases
     volumes: ["${FOLDER:-./network}:/network"]
     depends_on: [chain]
 

@@ -3,7 +3,7 @@
 The contracts are deployed to a development chain. Each node gets a folder to install as /etc/hourglass on its host.
 
     user/                  network.yaml for the `hourglass` command
-    operator-1/            agent.yaml, keys, bus credentials, and state/ for the journal
+    operator-1/            agent.yaml, keys, bus credentials, and state/ for the journal and releases
     aggregator-1/          aggregator.yaml, key and bus credentials
     bus/servers/<name>/    a NATS server's settings, certificate and users
 """
@@ -63,6 +63,8 @@ class RemoteNetworkPlan:
     """The access token of the aggregators' web consoles. Without a token, other hosts cannot open the consoles."""
     on_one_machine: bool = False
     """True if all nodes run on this machine and read their files from the output folder."""
+    accept_releases: bool = False
+    """True if the agents run every release of the network's user, without a delay."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,14 +145,18 @@ class _Writer:
         node = self._folder(name)
         state = node.local_path / "state"
         state.mkdir(exist_ok=True)
+        node_state = state if self.plan.on_one_machine else NODE_STATE_DIR
         environment = {key: value.replace("{name}", name) for key, value in self.plan.environment.items()}
         settings = {
             "chain": self.chain,
             "bus": self._bus(node, agent_consumer(keys.account.address)),
-            "journal": str((state if self.plan.on_one_machine else NODE_STATE_DIR) / "journal.sqlite"),
+            "journal": str(node_state / "journal.sqlite"),
             "workflows": list(self.plan.workflows),
             "environment": environment,
         }
+        if self.plan.accept_releases:
+            user = {"address": str(self.network.deployment.admin.address), "delay_s": 0}
+            settings["releases"] = {"directory": str(node_state / "releases"), "creators": [user]}
         settings |= keys.write(node, self.network.deployment) | self._api(
             AGENTS_PORT, self.network.operators, name
         )

@@ -1,33 +1,21 @@
 """`docker compose up`, as anybody would try it."""
 
 import json
-import os
-import shutil
-import subprocess
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
+from containers.compose import NODES, Compose, compose_project
 from effort import PATIENCE
 
 from hourglass.testing.nats_server import free_port
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 
-FOLDER = Path(__file__).parents[2] / "deploy" / "compose"
 ORACLE = "/examples/price_oracle/workflow.py:quick"
-NODES = (
-    "feed",
-    *(f"nats-{number}" for number in range(1, 4)),
-    *(f"operator-{number}" for number in range(1, 6)),
-    *(f"aggregator-{number}" for number in range(1, 3)),
-)
-"""And what they depend on: the chain, and whoever deploys the contracts. Left out is Prometheus."""
 PATIENCE_S = 120.0 * PATIENCE
-
-Compose = Callable[..., str]
 
 
 @pytest.fixture
@@ -44,34 +32,8 @@ async def api() -> int:
 
 @pytest.fixture
 def compose(images: None, prometheus: int, api: int, tmp_path: Path) -> Iterator[Compose]:
-    """`docker compose …`, on a network that is gone afterwards."""
-    plugin = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False)
-    if plugin.returncode and shutil.which("docker-compose") is None:
-        pytest.skip("docker compose is not installed")
-    program = ["docker-compose"] if plugin.returncode else ["docker", "compose"]
-    project = ("-p", f"hourglass-{os.getpid()}", "-f", "compose.yaml", "-f", "compose.local.yaml")
-    settings = os.environ | {
-        "FOLDER": str(tmp_path),
-        "PROMETHEUS_PORT": str(prometheus),
-        "API_PORT": str(api),
-    }
-
-    def run(*arguments: str, script: Sequence[str] = ()) -> str:
-        done = subprocess.run(
-            [*script, *program, *project, *arguments],
-            cwd=FOLDER,
-            env=settings,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert done.returncode == 0, done.stderr[-2000:]
-        return done.stdout
-
-    try:
+    with compose_project(tmp_path, PROMETHEUS_PORT=str(prometheus), API_PORT=str(api)) as run:
         yield run
-    finally:
-        run("down", "-t", "5", "-v")
 
 
 def test_one_command_brings_up_a_network_of_containers_that_works(compose: Compose) -> None:

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(500)
 WATCH = "tests/containers/workflows/watch.py:watch"
 
 
-NEW_SETTINGS = ("deliveries", "schedules")
+NEW_SETTINGS = ("deliveries", "schedules", "releases")
 """Of `chain`: the release before does not know them. Whoever upgrades adds them afterwards."""
 
 

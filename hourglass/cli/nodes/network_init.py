@@ -63,6 +63,13 @@ def init(
     owner: Annotated[
         int | None, typer.Option(help="User ID that runs the nodes and will own the files.")
     ] = None,
+    accept_releases: Annotated[
+        bool,
+        typer.Option(
+            "--accept-releases",
+            help="Make the agents run every release that the network's user publishes, without a delay.",
+        ),
+    ] = False,
 ) -> None:
     """Create keys, deploy the contracts on a development chain, and write the settings of all nodes and NATS servers.
 
@@ -90,6 +97,7 @@ def init(
         environment=parse_assignments(environment or ()),
         console_token=secrets.token_urlsafe() if servers else None,
         on_one_machine=not servers,
+        accept_releases=accept_releases,
     )
     asyncio.run(_write_network_files(plan, folder))
     if owner is not None:

@@ -1,0 +1,50 @@
+"""Runs `docker compose` on the files in deploy/compose."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+FOLDER = Path(__file__).parents[2] / "deploy" / "compose"
+NODES = (
+    "feed",
+    *(f"nats-{number}" for number in range(1, 4)),
+    *(f"operator-{number}" for number in range(1, 6)),
+    *(f"aggregator-{number}" for number in range(1, 3)),
+)
+"""And what they depend on: the chain, and whoever deploys the contracts. Left out is Prometheus."""
+
+Compose = Callable[..., str]
+
+
+@contextmanager
+def compose_project(folder: Path, *overrides: Path, **variables: str) -> Iterator[Compose]:
+    """Yield `docker compose …` for a network whose files are in `folder`, and remove its containers afterwards."""
+    plugin = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False)
+    if plugin.returncode and shutil.which("docker-compose") is None:
+        pytest.skip("docker compose is not installed")
+    program = ["docker-compose"] if plugin.returncode else ["docker", "compose"]
+    project = ["-p", f"hourglass-{os.getpid()}"]
+    for file in ("compose.yaml", "compose.local.yaml", *overrides):
+        project += ["-f", str(file)]
+
+    def run(*arguments: str, script: Sequence[str] = ()) -> str:
+        done = subprocess.run(
+            [*script, *program, *project, *arguments],
+            cwd=FOLDER,
+            env=os.environ | {"FOLDER": str(folder)} | variables,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stderr[-2000:]
+        return done.stdout
+
+    try:
+        yield run
+    finally:
+        run("down", "-t", "5", "-v")
