@@ -63,6 +63,7 @@ SECTIONS = (
     Section("Schedules", ("Schedules.sol",)),
     Section("TimedSchedule", ("schedules/TimedSchedule.sol", "schedules/ScheduleAccount.sol")),
     Section("EventSchedule", ("schedules/EventSchedule.sol", "schedules/ScheduleAccount.sol")),
+    Section("Releases", ("Releases.sol",)),
     Section("ExecutionCover", ("adapters/ExecutionCover.sol",)),
     Section("CoverAccount", ("adapters/CoverAccount.sol",)),
     Section("WorkflowAVSRegistrar", ("interfaces/IAVSRegistrar.sol",)),
