@@ -14,6 +14,7 @@ from agent.stream_values import count_after, decode_stream_observations, encode_
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import require_no_secret
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.definition import MAX_RESULT_BYTES
@@ -97,6 +98,10 @@ class Handlers:
         """Return the release that the on-chain definition names, or else the operator's own code."""
         return self.performer if snapshot.release is None else self.releases.performer(snapshot.release)
 
+    def _secrets_for(self, snapshot: ChainSnapshot) -> KnownSecrets:
+        """Return the secrets that the code may have seen."""
+        return KNOWN if snapshot.release is None else self.releases.known_secrets(snapshot.release.creator)
+
     async def run(self, code: Invocation) -> bytes:
         """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
         `StreamValue`.
@@ -118,7 +123,7 @@ class Handlers:
         value = _require_max_size(
             await self._performer_for(snapshot).perform(work, timeout_s), max_bytes, hint
         )
-        require_no_secret(value, work.public_inputs)
+        require_no_secret(value, work.public_inputs, self._secrets_for(snapshot))
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
         tick_value = TickValue.decode(value)
@@ -179,11 +184,13 @@ class Handlers:
             ]
         reduction = Reduction(view.definition_hash, proposal.slot.phase_index, snapshot.phase, observations)
         value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
-        require_no_secret(value, (observation for observation, _ in observations))
-        if tick == 0:
-            return _require_max_size(value, MAX_RESULT_BYTES)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
-        _require_max_size(value, snapshot.schedule.max_value_bytes)
+        _require_max_size(value, snapshot.schedule.max_value_bytes if tick else MAX_RESULT_BYTES)
+        require_no_secret(
+            value, (observation for observation, _ in observations), self._secrets_for(snapshot)
+        )
+        if tick == 0:
+            return value
         if streamed is not None:
             return StreamValue(snapshot.schedule.due(tick), count_after(streamed, tick), value).encode()
         return TickValue(_has_stop_quorum(proposal, snapshot), value).encode()

@@ -4,6 +4,7 @@ import re
 
 from pydantic import Field, field_validator
 
+from hourglass.runtime.cpu_budget import DEFAULT_SHARE
 from hourglass.secrets.files import HEADER_NAME
 from hourglass.settings.types import FilePath, StrictModel
 from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
@@ -101,6 +102,10 @@ class EgressConfig(StrictModel):
     """Maximum number of requests in flight. Further requests wait."""
     requests_per_second: float = Field(default=50.0, gt=0, allow_inf_nan=False)
     """Maximum sustained request rate, including retries, redirects and cache hits. A burst may use one second's worth.
+    """
+    cpu_share: float = Field(default=DEFAULT_SHARE, gt=0, le=1)
+    """The fraction of one core that the agent spends on parsing, decompressing and scrubbing responses. Further work
+    waits. 1 means no limit.
     """
     timeout_s: float = Field(default=300.0, gt=0, allow_inf_nan=False)
     """Maximum duration of a request, including waiting and retries. The handler may choose a shorter timeout."""

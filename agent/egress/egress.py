@@ -22,6 +22,8 @@ class Egress:
 
     def __init__(self, hosts: Iterable[str], secrets: Iterable[str], gateway: Gateway) -> None:
         self.permissions = Permissions.parse(hosts, secrets)
+        self.known = gateway.known
+        """The secrets that the author's code may have seen."""
         self._gateway = gateway
 
     def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> "Egress":

@@ -22,12 +22,12 @@ from agent.egress.sender import NetworkSender, Sender
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, Resolve
+from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.secrets.files import client_tls
+from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.workflow.permissions import Permissions, covers
 
 RANGE_HEADERS = frozenset({"range", "if-range", "request-range", "x-range", "x-ms-range"})
-INLINE_BYTES = 16 * 1024
-"""Larger responses, and compressed ones, are prepared on a thread, so that they do not stall the event loop."""
 
 
 class Gateway:
@@ -39,6 +39,7 @@ class Gateway:
         sender: Replaces the network, in tests.
         secrets: Secrets in addition to those in `config`.
         sleep: Waits before a retry.
+        known: The registry against which the author's results and errors are checked. The secrets are added to it.
 
     Raises:
         ConfigError: `ca_file` is unusable.
@@ -52,12 +53,16 @@ class Gateway:
         sender: Sender | None = None,
         secrets: Iterable[BoundSecret] = (),
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        known: KnownSecrets = KNOWN,
     ) -> None:
-        self.config = config
-        from_files = [BoundSecret.from_config(name, secret) for name, secret in config.secrets.items()]
+        self.config, self.known = config, known
+        self._budget = CpuBudget(config.cpu_share)
+        from_files = [BoundSecret.from_config(name, secret, known) for name, secret in config.secrets.items()]
         self.secrets = {secret.name: secret for secret in (*from_files, *secrets)}
         tls = None if config.ca_file is None else client_tls(config.ca_file, None, None)
-        self._guard = AddressGuard(config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True)
+        self._guard = AddressGuard(
+            config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True, budget=self._budget
+        )
         self._sender: Sender = sender or NetworkSender(self._guard, config.max_concurrent)
         if config.mock_hosts:
             self._sender = MockHostSender(config.mock_hosts, self._sender, config.max_concurrent)
@@ -147,11 +152,7 @@ class Gateway:
         async with self._limits.slot():
             response = await self._sender.send(request, max_bytes)
             _refresh(bound)
-            is_compressed = any(name == "content-encoding" for name, _ in response.headers)
-            size = len(response.body) + sum(len(value) for _, value in response.headers)
-            if is_compressed or (bound and size > INLINE_BYTES):
-                return await asyncio.to_thread(prepare_response, response, bound, max_bytes)
-            return prepare_response(response, bound, max_bytes)
+            return await self._budget.run(prepare_response(response, bound, max_bytes))
 
 
 def _negotiate(request: Request, host_has_secrets: bool) -> Request:

@@ -2,11 +2,13 @@
 
 import zlib
 from collections.abc import Sequence
+from contextlib import suppress
 
 from agent.egress.requests import Response, header
-from agent.egress.secrets import BoundSecret
+from agent.egress.secrets import BoundSecret, scrub
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
+from hourglass.runtime.cpu_budget import Steps
 
 FRAMING_HEADERS = frozenset(
     {
@@ -34,11 +36,13 @@ ARCHIVE_SIGNATURES = (
 """The first bytes of gzip, ZIP, Zstandard, xz, bzip2 and zlib data."""
 GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
 PARTIAL_CONTENT = 206
+INFLATE_BYTES = 1024
+"""The compressed input of one step. It expands to at most about 1 MiB."""
 
 
-def prepare_response(response: Response, secrets: Sequence[BoundSecret], max_bytes: int) -> Response:
+def prepare_response(response: Response, secrets: Sequence[BoundSecret], max_bytes: int) -> Steps[Response]:
     """Return what the handler may see of a response from a host that may know `secrets`. Raises RefusedError."""
-    body = _decompress(response, max_bytes)
+    body = yield from _decompress(response, max_bytes)
     headers = [(name, value) for name, value in response.headers if name not in FRAMING_HEADERS]
     if secrets:
         if response.status == PARTIAL_CONTENT or body.startswith(ARCHIVE_SIGNATURES):
@@ -47,14 +51,13 @@ def prepare_response(response: Response, secrets: Sequence[BoundSecret], max_byt
                 "The host receives a secret, and its response is partial or an archive, which cannot be scrubbed.",
             )
         # A session cookie is as good as the secret that obtained it.
-        headers = [(name, value) for name, value in headers if name != "set-cookie"]
-        text = body.decode("latin-1")
-        for secret in secrets:
-            text = secret.scrub(text)
-            headers = [(name, secret.scrub(value)) for name, value in headers if secret.scrub(name) == name]
-            if len(text) > max_bytes:
-                raise too_large(max_bytes)
-        body = text.encode("latin-1")
+        unscrubbed, headers = [(name, value) for name, value in headers if name != "set-cookie"], []
+        for name, value in unscrubbed:
+            if (yield from scrub(name, secrets)) == name:
+                headers.append((name, (yield from scrub(value, secrets))))
+        body = (yield from scrub(body.decode("latin-1"), secrets)).encode("latin-1")
+        if len(body) > max_bytes:
+            raise too_large(max_bytes)
     # The response to HEAD has a length but no body.
     length = str(len(body)) if body or secrets else header(response.headers, "content-length") or "0"
     return Response(response.status, (*headers, ("content-length", length)), body)
@@ -67,7 +70,7 @@ def too_large(max_bytes: int) -> RefusedError:
     )
 
 
-def _decompress(response: Response, max_bytes: int) -> bytes:
+def _decompress(response: Response, max_bytes: int) -> Steps[bytes]:
     encoding = header(response.headers, "content-encoding").lower()
     is_plain_transfer = header(response.headers, "transfer-encoding").lower() in ("", "chunked")
     if not response.body or (is_plain_transfer and encoding in ("", "identity")):
@@ -75,12 +78,15 @@ def _decompress(response: Response, max_bytes: int) -> bytes:
     if not is_plain_transfer or encoding not in ("gzip", "x-gzip", "deflate"):
         raise RefusedError(Reason.HTTP_FAILED, "The response has an encoding other than gzip or deflate.")
     decompressor = zlib.decompressobj(GZIP_OR_ZLIB)
-    try:
-        body = decompressor.decompress(response.body, max_bytes + 1)
-    except zlib.error:
-        body = b""
-    if len(body) > max_bytes:
-        raise too_large(max_bytes)
+    body = bytearray()
+    with suppress(zlib.error):
+        for start in range(0, len(response.body), INFLATE_BYTES):
+            body += decompressor.decompress(response.body[start : start + INFLATE_BYTES])
+            if len(body) > max_bytes:
+                raise too_large(max_bytes)
+            if decompressor.unused_data:
+                break
+            yield
     if not decompressor.eof or decompressor.unused_data:
         raise RefusedError(Reason.HTTP_FAILED, "The response's compressed body is corrupt.")
-    return body
+    return bytes(body)

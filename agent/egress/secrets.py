@@ -5,18 +5,25 @@ handler could have a server echo guesses and recover the secret part by part.
 """
 
 import re
-from collections.abc import Callable, Iterator
+from base64 import b64decode
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from agent.egress.config import SecretBinding, SecretConfig
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
+from hourglass.runtime.cpu_budget import Steps
 from hourglass.secrets.files import decode_secret_text, read_key_file
 from hourglass.secrets.known import KNOWN, MIN_DISTINCT, MIN_LENGTH_IN_RESULTS, KnownSecrets, Secret
 from hourglass.workflow.permissions import covers, placeholder_for
 
 MAX_LENGTH = 4_096
+MAX_BACKSLASHES = 2
+"""Each backslash can be escaped in several ways, and their combinations multiply the cost of a search."""
+MAX_MATCHES = 10_000
+"""The limit on matches in one text. An echo may match in several encodings."""
 VALUES_KEPT = 4
 """How many values of a rotated secret are scrubbed. An earlier value may still be valid, or be in flight."""
 PRINTABLE = re.compile(r"[\x20-\x7e]+")
@@ -31,18 +38,22 @@ class BoundSecret:
         name: The name that workflows declare.
         binding: The allowed hosts and places.
         read: Returns the current value. Raises ConfigError if there is none.
+        known: The registry against which the author's results are checked. None for a secret that is not real.
     """
 
-    def __init__(self, name: str, binding: SecretBinding, read: Callable[[], str]) -> None:
+    def __init__(
+        self, name: str, binding: SecretBinding, read: Callable[[], str], known: KnownSecrets | None = None
+    ) -> None:
         self.name, self.binding = name, binding
-        self._read = read
+        self._read, self._known = read, known
         self._values: list[str] = []
-        self._known = KnownSecrets()
+        self.echoes = KnownSecrets()
+        """The forms in which a server may echo the secret."""
 
     @classmethod
-    def from_config(cls, name: str, config: SecretConfig) -> "BoundSecret":
+    def from_config(cls, name: str, config: SecretConfig, known: KnownSecrets) -> "BoundSecret":
         """Return the secret that is stored in the operator's file."""
-        return cls(name, config, partial(_read_file, config.file))
+        return cls(name, config, partial(_read_file, config.file), known)
 
     def is_bound_to(self, host: str, port: int | None) -> bool:
         """Return True if the host may receive the secret."""
@@ -53,24 +64,47 @@ class BoundSecret:
         value = self._read()
         if [value] != self._values[:1]:
             self._values = [*dict.fromkeys([value, *self._values])][:VALUES_KEPT]
-            self._known.remember(self.name, [form for kept in self._values for form in _variants(kept)])
-            if isinstance(self.binding, SecretConfig):
-                KNOWN.remember(f"{self.name} in {self.binding.file}", map(Secret, self._values))
+            self.echoes.remember(self.name, [form for kept in self._values for form in _variants(kept)])
+            if self._known is not None:
+                source = f"egress.secrets.{self.name}"
+                self._known.remember(source, map(Secret, self._values))
+                if self._known is not KNOWN and isinstance(self.binding, SecretConfig):
+                    # Only for logs. An author may have chosen the value, so it must not block others' results.
+                    hidden = [Secret(kept, blocks_results=False) for kept in self._values]
+                    KNOWN.remember(f"{source} in {self.binding.file}", hidden)
         return value
 
-    def scrub(self, text: str) -> str:
-        """Replace the secret, in its usual encodings, with its placeholder."""
-        kept, position = [], 0
-        for start, end in self._known.spans(text):
-            kept.append(text[position:start])
-            position = end
-        return placeholder_for(self.name).join([*kept, text[position:]])
+
+def scrub(text: str, secrets: Sequence[BoundSecret]) -> Steps[str]:
+    """Replace the secrets, in their usual encodings, with their placeholders. Raises RefusedError.
+
+    All are searched in the original text, because replacing one would hide a longer one that contains it.
+    """
+    found: list[tuple[int, int, str]] = []
+    for secret in secrets:
+        for spans in secret.echoes.search(text):
+            found += [(start, end, secret.name) for start, end in spans]
+            if len(found) > MAX_MATCHES:
+                raise RefusedError(Reason.HTTP_LIMIT_EXCEEDED, "The response repeats a secret too often.")
+            yield
+    parts, position = [], 0
+    for start, end, name in sorted(found, key=lambda span: (span[0], -span[1])):
+        if start >= position:
+            parts += [text[position:start], placeholder_for(name)]
+        position = max(position, end)
+    return "".join([*parts, text[position:]])
 
 
 def _variants(value: str) -> Iterator[Secret]:
     """Yield the forms of a value that servers produce, beyond the encodings that `KnownSecrets` derives."""
     token = SCHEME.sub("", value)
-    yield from map(Secret, (token, token.lower(), token.upper()))
+    yield Secret(token, may_wrap=True)
+    yield from map(Secret, (token.lower(), token.upper()))
+    with suppress(ValueError):
+        # A server decodes the credentials of Basic authentication. Some APIs leave the user or password empty.
+        credentials = b64decode(token + "=" * (-len(token) % 4), validate=True).decode()
+        if ":" in credentials and credentials.isprintable() and credentials.count("\\") <= MAX_BACKSLASHES:
+            yield Secret(credentials.strip(":"))
     for escape in ("%{:02x}", "%{:02X}", "\\u{:04x}", "\\u{:04X}", "&#{};", "&#x{:x};"):
         yield Secret("".join(map(escape.format, token.encode())).encode())
     for encoding in ("utf-16-le", "utf-32-le"):
@@ -93,4 +127,6 @@ def _read_file(path: Path) -> str:
         )
     if len(set(SCHEME.sub("", value))) < MIN_DISTINCT:
         raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has fewer than {MIN_DISTINCT} distinct characters.")
+    if value.count("\\") > MAX_BACKSLASHES:
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_BACKSLASHES} backslashes.")
     return value

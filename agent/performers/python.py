@@ -39,7 +39,8 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
-from hourglass.secrets.redaction import redact, truncate
+from hourglass.secrets.known import KNOWN, KnownSecrets
+from hourglass.secrets.redaction import ConfinedText, redact, truncate
 from hourglass.workflow.chain_reads import SeenEvent, pack_event, serve_chain_read
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
@@ -311,7 +312,10 @@ class PythonPerformer:
         raise HandlerError(reason, self._error_text(response.detail))
 
     def _error_text(self, detail: str) -> str:
-        text = _truncate_error(detail)
+        if self.release is not None:
+            known = KnownSecrets() if self.egress is None else self.egress.known
+            return ConfinedText(escape(_truncate_error(detail, known)))
+        text = _truncate_error(detail, KNOWN)
         return text if self.confinement is None else escape(text)
 
     async def _restart_worker(self, timeout_s: float) -> PythonProcess:
@@ -438,7 +442,8 @@ class PythonPerformer:
             permitted = LOAD_REASONS if self.release is None else frozenset({Reason.INVALID_DEFINITION})
             reason = permitted_reason(hello.reason, permitted, Reason.CODE_DOES_NOT_LOAD)
             where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
-            raise ConfigError(reason, f"{where}{self._error_text(hello.failed)}.")
+            detail = f"{where}{self._error_text(hello.failed)}."
+            raise ConfigError(reason, detail if self.release is None else ConfinedText(detail))
         task_handlers = [
             index
             for index, workflow in enumerate(hello.loaded)
@@ -496,7 +501,7 @@ def _invalid_value(expected: str) -> HandlerError:
     return HandlerError(Reason.HANDLER_WRONG_TYPE, f"The worker process did not return {expected}.")
 
 
-def _truncate_error(detail: str) -> str:
+def _truncate_error(detail: str, known: KnownSecrets) -> str:
     """Redact and truncate the worker's error, and keep the file and line at its end."""
     location = (
         CODE_LOCATION.search(detail, len(detail) - MAX_LOCATION_CHARACTERS)
@@ -504,8 +509,8 @@ def _truncate_error(detail: str) -> str:
         else None
     )
     if location is None:
-        return truncate(detail, MAX_ERROR_CHARACTERS)
-    return truncate(detail[: location.start()], MAX_ERROR_CHARACTERS) + redact(location[0])
+        return truncate(detail, MAX_ERROR_CHARACTERS, known)
+    return truncate(detail[: location.start()], MAX_ERROR_CHARACTERS, known) + redact(location[0], known)
 
 
 def build_worker_request(work: PerformerCall) -> dict[str, Any]:

@@ -23,7 +23,8 @@ from agent.releases.policy import Decision, Record
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement, Announcements
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import truncate, without_secrets
+from hourglass.secrets.known import KnownSecrets
+from hourglass.secrets.redaction import ConfinedText, truncate, without_secrets
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
 
@@ -61,6 +62,9 @@ class Runtime(Protocol):
     async def download(self, announcement: Announcement) -> bytes:
         """Return the announced bundle. Raises HourglassError."""
         ...
+
+    known_secrets: KnownSecrets
+    """The secrets that the creator's code may have seen."""
 
     def missing_secrets(self, hosts: tuple[str, ...], secrets: tuple[str, ...]) -> tuple[str, ...]:
         """Return the declared secrets that the operator does not supply for these hosts."""
@@ -163,6 +167,11 @@ class CreatorReleases:
     async def _close_retired(self) -> None:
         while self._retired:
             await self._retired.pop().close()
+
+    @property
+    def known_secrets(self) -> KnownSecrets:
+        """The secrets that the creator's code may have seen."""
+        return self._runtime.known_secrets
 
     def configure(self, config: CreatorConfig, shared: ReleasesConfig, runtime: Runtime | None) -> None:
         """Apply changed settings. With a new runtime, running processes finish their calls and are replaced."""
@@ -508,6 +517,8 @@ class CreatorReleases:
             error = error.exceptions[0]
         if isinstance(error, HourglassError):
             detail = error.detail.replace(f"{self._installer.folder.installed}/", "")
+            if isinstance(error.detail, ConfinedText):
+                return error.reason, without_secrets(ConfinedText(detail))[:MAX_FAILURE_LENGTH]
             return error.reason, truncate(without_secrets(detail), MAX_FAILURE_LENGTH)
         if isinstance(error, OSError):
             return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."

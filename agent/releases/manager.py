@@ -13,6 +13,7 @@ from agent.releases.folder import locked_directory
 from agent.releases.performer import ReleasePerformer
 from agent.releases.port import NoReleases, ReleaseId
 from hourglass.errors import HourglassError
+from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, encode_release_states
 from messages.subjects import NO_DEFINITION, SERVES_METADATA_KEY
@@ -56,6 +57,11 @@ class ReleaseManager:
         return (
             NoReleases().performer(release) if creator is None else ReleasePerformer(creator, release.digest)
         )
+
+    def known_secrets(self, creator: Address) -> KnownSecrets:
+        """Return the secrets that the creator's code may have seen."""
+        releases = self._creators.get(creator)
+        return KnownSecrets() if releases is None else releases.known_secrets
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return the states of each accepted creator's announced releases, latest first."""

@@ -6,6 +6,7 @@ from typing import NamedTuple, Protocol
 from agent.performers.port import Performer
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState
 
@@ -22,6 +23,10 @@ class Releases(Protocol):
 
     def performer(self, release: ReleaseId) -> Performer:
         """Return the release's performer. This or any of its calls raises HandlerError if the release may not run."""
+        ...
+
+    def known_secrets(self, creator: Address) -> KnownSecrets:
+        """Return the secrets that the creator's code may have seen. Checking others would confirm guesses."""
         ...
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
@@ -43,6 +48,10 @@ class NoReleases:
     def performer(self, release: ReleaseId) -> Performer:
         """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
         raise HandlerError(Reason.CREATOR_NOT_ACCEPTED, f"The creator is {release.creator}.")
+
+    def known_secrets(self, creator: Address) -> KnownSecrets:
+        """Return no secrets."""
+        return KnownSecrets()
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return no states."""

@@ -18,6 +18,8 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.files import client_tls
+from hourglass.secrets.known import KnownSecrets
+from hourglass.secrets.settings import secrets_in_environment
 
 Names = tuple[str, ...]
 
@@ -66,7 +68,10 @@ class ConfinedRuntime(Downloader):
         self._environment = {**environment, **config.environment}
         self._protected = (*protected, *protected_paths(config))
         self._quota = Quota(config.limits)
-        self._gateway = Gateway(config.egress)
+        self.known_secrets = KnownSecrets()
+        for name, secrets in secrets_in_environment(config.environment).items():
+            self.known_secrets.remember(f"environment.{name}", secrets)
+        self._gateway = Gateway(config.egress, known=self.known_secrets)
         self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
 
     def missing_secrets(self, hosts: Names, secrets: Names) -> Names:

@@ -24,6 +24,8 @@ from hourglass.releases.manifest import Dependency
 from hourglass.releases.staging import Staging
 from hourglass.releases.wheel_index import IndexFile, SimpleIndex, WheelFolder, WheelSource, usable_wheels
 from hourglass.releases.wheels import WheelExtractor
+from hourglass.runtime.cpu_budget import CpuBudget
+from hourglass.runtime.metered_connector import MeteredConnector
 
 T = TypeVar("T")
 
@@ -76,7 +78,8 @@ async def install_dependencies(
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=SILENCE_S, sock_read=SILENCE_S)
     deadline = asyncio.timeout(limits.timeout_s)
     try:
-        async with deadline, aiohttp.ClientSession(timeout=timeout) as session:
+        connector = MeteredConnector(CpuBudget())
+        async with deadline, aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
             for dependency in needed:
                 on_progress(dependency)
                 await installation.add(dependency, _source(index or "", session))

@@ -20,6 +20,8 @@ from yarl import URL
 
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
+from hourglass.runtime.cpu_budget import CpuBudget
+from hourglass.runtime.metered_connector import MeteredConnector
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name. Raises OSError if the lookup fails."""
@@ -89,6 +91,7 @@ class AddressGuard:
         resolve: The DNS lookup. Default: the system's.
         tls: The TLS context that verifies servers. Default: the system trust store.
         allow_plain_http: Also allow `http://`, but only to `private_hosts`.
+        budget: Pays for parsing the responses of all of the guard's sessions. Default: a budget of its own.
 
     Raises:
         ConfigError: An entry of `private_hosts` is invalid.
@@ -101,7 +104,9 @@ class AddressGuard:
         resolve: Resolve | None = None,
         tls: ssl.SSLContext | None = None,
         allow_plain_http: bool = False,
+        budget: CpuBudget | None = None,
     ) -> None:
+        self._budget = budget or CpuBudget()
         self._private_hosts = frozenset(map(parse_private_host, private_hosts))
         self._resolve = resolve or SystemResolver()
         self._tls = tls
@@ -153,7 +158,7 @@ class AddressGuard:
         The session keeps no cookies. Do not pass `proxy` or `middlewares` to its requests: either bypasses the guard.
 
         Args:
-            max_connections: The limit on concurrent connections.
+            max_connections: The limit on connections in use, and separately on idle ones.
             options: Further arguments of `aiohttp.ClientSession`, such as `timeout` and `auto_decompress`.
         """
 
@@ -164,8 +169,12 @@ class AddressGuard:
             self.check_url(request.url)
             return await send(request)
 
-        connector = aiohttp.TCPConnector(
-            resolver=_GuardedResolver(self), use_dns_cache=False, limit=max_connections, ssl=self._tls or True
+        connector = MeteredConnector(
+            self._budget,
+            resolver=_GuardedResolver(self),
+            use_dns_cache=False,
+            limit=max_connections,
+            ssl=self._tls or True,
         )
         return aiohttp.ClientSession(
             connector=connector,

@@ -6,7 +6,7 @@
 import re
 import threading
 from base64 import b64encode
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -26,6 +26,12 @@ BACKSLASHES = r"\\{1,8}"
 """Matches the backslashes of nested escaping, such as a repr inside JSON inside a JSON log line."""
 URL_SAFE = str.maketrans("+/", "-_")
 SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
+LINE_BREAK = rf"(?:[\r\n\t ]|{BACKSLASHES}[rn]|%0[AaDd]|&#1[03];){{0,16}}+"
+"""Matches an optional line break, plain or escaped, with the next line's indentation."""
+MAX_ESCAPE_LENGTH = 64
+MAX_LINE_BREAK_LENGTH = 16 * 9
+WINDOW = 32 * 1024
+"""The number of positions that one step of `search` tries."""
 ENTITIES = {"&": "amp", "<": "lt", ">": "gt", '"': "quot"}
 
 
@@ -38,6 +44,8 @@ class Secret:
     """True if a result that contains this value is rejected. False if the value is only redacted from text, because an
     honest handler may return it.
     """
+    may_wrap: bool = False
+    """True to also find the value's base64 and hex forms when they are broken into lines, which is slower."""
 
 
 @dataclass(frozen=True, repr=False)  # without slots, for the cached pattern
@@ -49,9 +57,21 @@ class _Form:
     text: str
     anchor: str
     """A substring that escaping never changes. Searching for it first is much faster than running the pattern."""
+    is_wrapped: bool = False
+
+    @cached_property
+    def max_length(self) -> int:
+        """An upper bound on the length of a match."""
+        if self.anchor == self.text:
+            return len(self.text)
+        escapable = len(ALPHANUMERIC.sub("", self.text))
+        breaks = len(self.text) if self.is_wrapped else 0
+        return len(self.text) + escapable * MAX_ESCAPE_LENGTH + breaks * MAX_LINE_BREAK_LENGTH
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:
+        if self.is_wrapped:
+            return re.compile(LINE_BREAK.join(map(_escapable, self.text)))
         if self.anchor == self.text:
             return re.compile(re.escape(self.text))
         return re.compile("".join(map(_escapable, PIECE.findall(self.text))))
@@ -90,6 +110,17 @@ class KnownSecrets:
             else:
                 merged.append((start, end))
         return merged
+
+    def search(self, text: str) -> Generator[list[tuple[int, int]], None, None]:
+        """Search a long text in short steps. Each yields the spans that it found, which may overlap others."""
+        for form in self._forms:
+            for start in range(0, len(text), WINDOW):
+                end = start + WINDOW + form.max_length
+                if text.find(form.anchor, start, end) < 0:
+                    yield []
+                else:
+                    spans = (match.span() for match in form.pattern.finditer(text, start, end))
+                    yield [span for span in spans if span[0] < start + WINDOW]
 
     def source_in(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
         """Return the source of a secret that the result contains, or None.
@@ -136,6 +167,9 @@ def _forms_of(source: str, secret: Secret) -> Iterator[_Form]:
         yield _Form(source, secret, binary.decode("latin-1"), binary.decode("latin-1"))
     for text in sorted(texts):
         yield _Form(source, secret, text, max(ALPHANUMERIC.findall(text), key=len, default=""))
+    if secret.may_wrap and isinstance(value, str):
+        for text in sorted({*_encodings(value.encode("utf-8", "replace"))}):
+            yield _Form(source, secret, text, "", is_wrapped=True)
 
 
 def _is_distinctive(value: str | bytes) -> bool:
@@ -170,7 +204,7 @@ def _escapable(piece: str) -> str:
         "".join(f"(?:%(?:25)?|{BACKSLASHES}x){byte:02x}" for byte in utf8),
         "".join(f"{BACKSLASHES}u{utf16[offset : offset + 4]}" for offset in range(0, len(utf16), 4)),
         f"{BACKSLASHES}(?:x{code:02x}|u{code:08x}|{SHORT_ESCAPES.get(piece) or re.escape(piece)})",
-        f"&(?:#0*{code}|#x{code:x}|{ENTITIES.get(piece, 'apos')});",
+        f"&(?:#0{{0,8}}{code}|#x{code:x}|{ENTITIES.get(piece, 'apos')});",
     ]
     # Results are searched as Latin-1, in which each byte is a character.
     plain = {piece, utf8.decode("latin-1"), *("+" if piece == " " else "")}

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.secrets.known import KNOWN
+from hourglass.secrets.known import KNOWN, KnownSecrets
 
 REDACTED = "…"
 LOOKAHEAD = 16 * 1024
@@ -47,20 +47,29 @@ TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]
 """Matches likely tokens: at least 20 characters that include letters and two or more digits."""
 
 
-def redact(text: str) -> str:
+class ConfinedText(str):
+    """Text from confined code, from which the secrets that the code can know have been removed.
+
+    `without_secrets` does not search it for the node's other secrets, because a redaction would confirm a guess.
+    """
+
+    __slots__ = ()
+
+
+def redact(text: str, known: KnownSecrets = KNOWN) -> str:
     """Replace each known secret in the text with an ellipsis."""
-    spans = KNOWN.spans(text)
+    spans = known.spans(text)
     return _replace_spans(text, spans) if spans else text
 
 
-def truncate(text: str, limit: int) -> str:
+def truncate(text: str, limit: int, known: KnownSecrets = KNOWN) -> str:
     """Return the redacted first `limit` characters. Use it instead of a slice, which could leave half of a secret."""
-    return redact(split_outside_secrets(text, limit)[0])
+    return redact(split_outside_secrets(text, limit, known)[0], known)
 
 
-def split_outside_secrets(text: str, at: int) -> tuple[str, str]:
+def split_outside_secrets(text: str, at: int, known: KnownSecrets = KNOWN) -> tuple[str, str]:
     """Split the text at this index, or at the end of a secret that covers it."""
-    at = next((end for start, end in KNOWN.spans(text[: at + LOOKAHEAD]) if start < at < end), at)
+    at = next((end for start, end in known.spans(text[: at + LOOKAHEAD]) if start < at < end), at)
     return text[:at], text[at:]
 
 
@@ -73,13 +82,13 @@ def redact_json(document: str) -> str:
     )
 
 
-def require_no_secret(result: bytes, inputs: Iterable[bytes] = ()) -> bytes:
+def require_no_secret(result: bytes, inputs: Iterable[bytes] = (), known: KnownSecrets = KNOWN) -> bytes:
     """Return the result of a handler or reducer, given its public inputs.
 
     Raises:
         HandlerError: SECRET_IN_RESULT, if the result contains a known secret that the inputs do not.
     """
-    source = KNOWN.source_in(result, inputs)
+    source = known.source_in(result, inputs)
     if source is not None:
         raise HandlerError(Reason.SECRET_IN_RESULT, f"The secret comes from `{source}`.")
     return result
@@ -95,7 +104,8 @@ def _replace_spans(text: str, spans: list[tuple[int, int]]) -> str:
 
 def without_secrets(text: str) -> str:
     """Redact a text for other parties: known secrets, URLs' queries and credentials, and whatever looks like a key."""
-    text = redact(text)
+    if not isinstance(text, ConfinedText):
+        text = redact(text)
     if len(text) > 2 * KEPT_AT_EACH_END:
         # Drop the word at the cut: it could be the tail of a URL, which no pattern would recognize.
         _partial, _, end = text[-KEPT_AT_EACH_END:].partition(" ")

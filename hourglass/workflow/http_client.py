@@ -12,6 +12,7 @@ from hourglass.workflow.http import (
     HttpChannel,
     HttpRefusedError,
 )
+from hourglass.workflow.permissions import PLACEHOLDER
 
 DEFAULT_TIMEOUT_S = 30.0
 MAX_REDIRECTS = 5
@@ -40,6 +41,11 @@ class AgentTransport(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Have the agent perform one request. Raises `httpx.TransportError`."""
         url, headers = str(request.url), _headers_of(request)
+        if request.extensions[ORIGIN] is None and PLACEHOLDER.search(url):
+            raise RefusedRequestError(
+                Reason.SECRET_NOT_ALLOWED,
+                "After a redirect to another origin, a URL may not contain a secret.",
+            )
         size = len(request.method) + len(url) + sum(len(name) + len(value) for name, value in headers)
         if size > MAX_HEAD_BYTES or len(headers) > MAX_HEADERS:
             raise RefusedRequestError(

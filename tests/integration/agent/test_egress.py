@@ -6,6 +6,7 @@ import gzip
 import html
 import json
 import ssl
+import threading
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
@@ -13,11 +14,13 @@ from dataclasses import dataclass, field
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 from urllib.parse import quote
 
 import httpx
 import pytest
+import samples
 import yaml
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
@@ -25,15 +28,23 @@ from guides import blocks
 from performer_work import phase, task
 from structlog.testing import capture_logs
 
+from agent.checks import ChainSnapshot, Rejection
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress, LocalEgress
 from agent.egress.gateway import Gateway
+from agent.egress.requests import Response
+from agent.egress.responses import prepare_response
+from agent.handlers import Handlers, Invocation
 from agent.performers.python import PythonPerformer
+from agent.releases.config import CreatorConfig
+from agent.releases.port import ReleaseId
+from agent.releases.runtime import ConfinedRuntime
 from agent.sandbox.confinement import Confinement
 from hourglass import HttpRefusedError
 from hourglass.cli.nodes.node_start import exposed_secrets
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.secrets.known import KNOWN, WINDOW, KnownSecrets, Secret
 from hourglass.secrets.redaction import redact, require_no_secret
 from hourglass.workflow.http_client import AgentClient
 from hourglass.workflow.permissions import placeholder_for
@@ -72,13 +83,17 @@ class World:
     def url(self, host: str = "api.test", path: str = "/") -> str:
         return f"http://{host}:{self.port}{path}"
 
-    def gateway(self, binding: dict[str, Any] | None = None, **policy: Any) -> Gateway:
+    def gateway(
+        self, binding: dict[str, Any] | None = None, known: KnownSecrets = KNOWN, **policy: Any
+    ) -> Gateway:
         async def record(delay_s: float) -> None:
             self.delays.append(delay_s)
 
         secrets = {"KEY": {"file": self.file, "hosts": ["api.test"], **(binding or {})}}
         settings = {"secrets": secrets, "private_hosts": [*HOSTS, "undeclared.test"], **policy}
-        gateway = Gateway(EgressConfig.model_validate(settings), resolve=resolve_to_loopback, sleep=record)
+        gateway = Gateway(
+            EgressConfig.model_validate(settings), resolve=resolve_to_loopback, sleep=record, known=known
+        )
         self.stack.push_async_callback(gateway.close)
         return gateway
 
@@ -449,6 +464,111 @@ async def test_error_quotes_neither_the_url_nor_a_malformed_response(world: Worl
     assert VALUE[3:12] not in f"{raised.value!r} {logs}"
 
 
+async def test_another_origin_cannot_spend_a_secret_by_redirect(world: World) -> None:
+    client, target = world.client({"query": ["apikey"]}), world.url(path=f"/withdraw?apikey={KEY}")
+    world.replies = [redirect(target, 307)]
+    assert await refusal(client.post(world.url("other.test"))) is Reason.SECRET_NOT_ALLOWED
+    assert len(world.seen) == 1
+    world.replies = [redirect(target, 307)]
+    await client.post(world.url())
+    assert world.seen[-1].query["apikey"] == VALUE
+
+
+async def test_secret_that_contains_another_is_scrubbed(world: World) -> None:
+    (account := world.file.with_name("id")).write_text(VALUE[:12])
+    files = {"ID": account, "KEY": world.file}
+    client = world.client(
+        secrets={name: {"file": file, "hosts": ["api.test"]} for name, file in files.items()}
+    )
+    world.replies = [web.Response(text=f"{VALUE} {VALUE[:12]}")]
+    assert (await client.get(world.url())).text == f"{KEY} {placeholder_for('ID')}"
+
+
+@pytest.mark.parametrize("line_break", ["\n", "\r\n  ", "\\r\\n", "%0A"])
+@pytest.mark.parametrize(
+    "encode", [base64.b64encode, lambda data: data.hex().encode()], ids=["base64", "hex"]
+)
+async def test_line_wrapped_echo_is_scrubbed(
+    world: World, encode: Callable[[bytes], bytes], line_break: str
+) -> None:
+    echo = encode(VALUE.encode()).decode()
+    world.replies = [web.Response(text=line_break.join([echo[:16], echo[16:32], echo[32:]]))]
+    text = (await world.client().get(world.url())).text
+    assert text.startswith(KEY)
+    assert len(text) <= len(KEY) + 3
+
+
+async def test_decoded_basic_credentials_are_scrubbed(world: World) -> None:
+    world.file.write_bytes(base64.b64encode(credentials := b"operator:Zq81xK4w9Tb7Hn2Lm5Rc"))
+    world.replies = [web.Response(body=credentials)]
+    assert (await world.client().get(world.url(), headers={"Authorization": f"Basic {KEY}"})).text == KEY
+
+
+@pytest.mark.parametrize("before_boundary", [0, 1, 20])
+async def test_echo_is_scrubbed_across_search_windows(world: World, before_boundary: int) -> None:
+    padding = "." * (WINDOW - before_boundary)
+    world.replies = [web.Response(text=f"{padding}{quote(VALUE, safe='')}.")]
+    assert (await world.client().get(world.url())).text == f"{padding}{KEY}."
+
+
+async def test_endless_echo_is_refused(world: World) -> None:
+    world.replies = [web.Response(text=VALUE * 10_001)]
+    assert await refusal(world.client(cpu_share=1).get(world.url())) is Reason.HTTP_LIMIT_EXCEEDED
+
+
+async def test_large_response_is_scrubbed_in_steps_and_takes_no_thread(world: World) -> None:
+    secrets = [*world.gateway().secrets.values()]
+    small, large = (
+        sum(1 for _ in prepare_response(Response(200, (), b"." * size), secrets, size))
+        for size in (WINDOW, 8 * WINDOW)
+    )
+    assert large == 8 * small > 0
+    threads = set(threading.enumerate())
+    world.replies = [web.Response(text="." * WINDOW)]
+    assert len((await world.client().get(world.url())).text) == WINDOW
+    assert set(threading.enumerate()) <= threads
+
+
+async def test_result_is_checked_only_for_secrets_that_its_code_may_have_seen(world: World) -> None:
+    KNOWN.remember("password", [Secret("operators-password")])
+    owner, rival = samples.OPERATORS[:2]
+    settings = {
+        "egress": {"secrets": {"KEY": {"file": world.file, "hosts": ["api.test"]}}},
+        "environment": {"API_KEY": ROTATED},
+    }
+    runtimes = {
+        address: ConfinedRuntime(
+            CreatorConfig.model_validate({"address": str(address), **own}), cast("Any", None), {}, ()
+        )
+        for address, own in ((owner, settings), (rival, {}))
+    }
+
+    async def outcome(creator: Any, value: str) -> str:
+        async def perform(*_: object) -> bytes:
+            return value.encode()
+
+        code: Any = SimpleNamespace(perform=perform)
+        releases: Any = SimpleNamespace(
+            performer=lambda _: code, known_secrets=lambda address: runtimes[address].known_secrets
+        )
+        release = creator and ReleaseId(creator, bytes(32))
+        snapshot = ChainSnapshot(samples.view(), samples.TABLE, samples.phase(), release=release)
+        try:
+            await Handlers(code, 10, releases=releases).run(Invocation(samples.request(), snapshot, owner))
+        except HandlerError as error:
+            return error.detail.split("`")[1]
+        return ""
+
+    assert [await outcome(creator, VALUE) for creator in (owner, rival, None)] == [
+        "egress.secrets.KEY",
+        "",
+        "",
+    ]
+    assert [await outcome(creator, ROTATED) for creator in (owner, rival)] == ["environment.API_KEY", ""]
+    assert [await outcome(creator, "operators-password") for creator in (owner, None)] == ["", "password"]
+    assert redact(VALUE) == "…"
+
+
 async def test_parts_of_a_secret_confirm_nothing(world: World) -> None:
     world.file.write_text(value := "Zq81xK4w9T:b7Hn2Lm5Rc;token=Pw04Yv6Ds3")
     guesses = " ".join(value[start:end] for start in range(len(value)) for end in range(start, len(value)))
@@ -471,7 +591,7 @@ async def test_rotation_needs_no_restart_and_the_old_value_stays_hidden(world: W
     assert [seen.headers["Authorization"] for seen in world.seen] == [f"Bearer {VALUE}", f"Bearer {ROTATED}"]
 
 
-@pytest.mark.parametrize("content", [None, "", "short", "aaaaaaaaaaaa", "two\nlines of text"])
+@pytest.mark.parametrize("content", [None, "", "short", "aaaaaaaaaaaa", "two\nlines of text", r"a\.b\.c\.d"])
 async def test_missing_secret_is_reported_until_it_is_supplied(world: World, content: str | None) -> None:
     world.file.unlink()
     if content is not None:
@@ -571,6 +691,25 @@ async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> 
         with pytest.raises(HandlerError) as raised:
             await observe(performer, world.url("other.test"))
         assert raised.value.reason is Reason.HOST_NOT_DECLARED
+
+
+async def test_refusal_of_a_release_confirms_no_guess(world: World, tmp_path: Path) -> None:
+    KNOWN.remember("password", [Secret("moonlight")])
+    world.file.write_text("own-secret")
+    file = write_workflow(tmp_path / "code")
+    file.write_text(WORKFLOW.replace("return (await ctx", "raise ValueError(ctx.payload.decode())  #"))
+    async with PythonPerformer.start(
+        [f"{file}:wf"],
+        {},
+        confinement=Confinement(readable=(file.parent,)),
+        release=bytes(range(32)),
+        egress=Egress(HOSTS, ["KEY"], world.gateway(known=KnownSecrets())),
+    ) as performer:
+        with pytest.raises(HandlerError) as raised:
+            await observe(performer, "sunlight moonlight own-secret")
+    rejection, request = Rejection(raised.value.reason, raised.value.detail), samples.request()
+    published = rejection.to_refusal(request.slot, request.operator_set, samples.OPERATORS[0])
+    assert "sunlight moonlight …" in published.detail
 
 
 async def test_policy_in_the_operators_guide_works(world: World) -> None:

@@ -1,0 +1,75 @@
+"""Limits the share of the event loop that work for one untrusted party takes.
+
+A thread would not help, because parsing and searching hold the GIL. The work runs in short steps instead, and pauses
+between them.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+T = TypeVar("T")
+Steps = Generator[None, None, T]
+"""Work that yields wherever it may be paused, and returns its result."""
+
+DEFAULT_SHARE = 0.2
+BURST_S = 0.02
+"""The CPU time that may be used without a pause."""
+TURN_S = 0.001
+OVERHEAD_S = 50e-6
+"""Charged for each turn, for the system calls and scheduling that are not measured."""
+
+
+class CpuBudget:
+    """A token bucket of CPU time. Waiting work takes turns, one per iteration of the event loop.
+
+    Args:
+        share: The sustained fraction of one core. 1 means no limit.
+        cpu_clock: Returns the thread's CPU time in seconds.
+    """
+
+    def __init__(
+        self, share: float = DEFAULT_SHARE, cpu_clock: Callable[[], float] = time.thread_time
+    ) -> None:
+        self._share, self._cpu_clock = share, cpu_clock
+        self._repaid_at = float("-inf")
+        self._queue = asyncio.Lock()
+
+    @property
+    def wait_s(self) -> float:
+        """The time until more work may run."""
+        if self._share >= 1:
+            return 0.0
+        return max(0.0, self._repaid_at - BURST_S / self._share - asyncio.get_running_loop().time())
+
+    async def turn(self) -> None:
+        """Let other tasks run, and wait until the budget allows more work."""
+        async with self._queue:
+            await asyncio.sleep(self.wait_s)
+
+    @contextmanager
+    def charging(self) -> Iterator[None]:
+        """Charge the CPU time of a block that does not await."""
+        now, started = asyncio.get_running_loop().time(), self._cpu_clock()
+        try:
+            yield
+        finally:
+            used_s = self._cpu_clock() - started + OVERHEAD_S
+            self._repaid_at = max(self._repaid_at, now) + used_s / self._share
+
+    async def run(self, steps: Steps[T]) -> T:
+        """Run the steps within the budget and return their result. Cancellation ends the work."""
+        while True:
+            await self.turn()
+            with self.charging():
+                ends = self._cpu_clock() + TURN_S
+                try:
+                    next(steps)
+                    # Without a limit, the number of turns does not depend on the machine, so simulations repeat.
+                    while self._share >= 1 or self._cpu_clock() < ends:
+                        next(steps)
+                except StopIteration as done:
+                    result: T = done.value
+                    return result

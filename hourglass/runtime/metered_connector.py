@@ -1,0 +1,126 @@
+"""An aiohttp connector for untrusted servers.
+
+aiohttp parses whatever arrives at once, also on idle connections, and keeps any number of those. It has no public hook
+for either, so this module overrides `_factory` and `_release`. tests/unit/runtime/test_metered_connector.py fails if an
+upgrade changes them.
+"""
+
+import asyncio
+from functools import partial
+from typing import Any
+
+import aiohttp
+from aiohttp.client_proto import ResponseHandler
+from aiohttp.client_reqrep import ConnectionKey
+
+from hourglass.runtime.cpu_budget import CpuBudget
+
+SLICE_BYTES = 8 * 1024
+"""The most that is parsed in one step. As one-byte chunks, this takes a few milliseconds."""
+MAX_RESPONSES = 16
+"""The limit on responses to one request, including interim (1xx) ones."""
+
+
+class MeteredConnector(aiohttp.TCPConnector):
+    """Parses responses within a CPU budget, keeps at most `limit` idle connections, and drops any that receives data.
+
+    Args:
+        budget: Pays for parsing.
+        options: The arguments of `aiohttp.TCPConnector`.
+    """
+
+    def __init__(self, budget: CpuBudget, **options: Any) -> None:
+        super().__init__(**options)
+        self._factory = partial(_MeteredHandler, self._loop, budget)  # type: ignore[assignment]
+        self._idle: list[_MeteredHandler] = []
+
+    def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
+        assert isinstance(protocol, _MeteredHandler)
+        super()._release(key, protocol, should_close=should_close)
+        # In this order, so that a reused connection moves to the end.
+        self._idle = [one for one in self._idle if one.is_idle and one.is_connected()]
+        protocol.is_idle = True
+        if protocol.is_connected():
+            self._idle.append(protocol)
+        if len(self._idle) > self.limit:
+            self._idle.pop(0).abort()
+
+
+class _MeteredHandler(ResponseHandler):
+    """Holds received data back from the parser until the budget allows it, and reads no more in the meantime."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, budget: CpuBudget) -> None:
+        super().__init__(loop)
+        self.is_idle = False
+        self._budget = budget
+        self._responses = 0
+        self._unparsed = bytearray()
+        self._parsing: asyncio.Task[None] | None = None
+
+    @property
+    def should_close(self) -> bool:
+        return bool(self._unparsed) or super().should_close
+
+    def set_response_params(self, **options: Any) -> None:
+        self.is_idle, self._responses = False, 0
+        super().set_response_params(**options)
+
+    def feed_data(self, data: Any, size: int = 0) -> None:
+        self._responses += 1
+        if self._responses <= MAX_RESPONSES:
+            super().feed_data(data, size)
+        elif self.transport is not None:
+            self.abort()
+
+    def data_received(self, data: bytes) -> None:
+        if not data:  # aiohttp resumes its parser
+            self._parse(data)
+        elif self.is_idle or self.transport is None:
+            self.abort()
+        elif self._parsing is None and len(data) <= SLICE_BYTES and not self._budget.wait_s:
+            self._parse(data)
+        else:
+            self._unparsed += data
+            self.transport.pause_reading()
+            self._parsing = self._parsing or self._loop.create_task(self._parse_in_turns())
+
+    def resume_reading(self, *arguments: Any, **options: Any) -> None:
+        if not self._reading_paused:  # aiohttp calls this for every chunk
+            return
+        super().resume_reading(*arguments, **options)
+        if self._unparsed and self.transport is not None and self.is_connected():
+            self.transport.pause_reading()
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        if self._parsing is None:
+            super().connection_lost(exc)
+        else:
+            # TLS delivers the end of the stream together with the last data.
+            self._parsing.add_done_callback(lambda _: ResponseHandler.connection_lost(self, exc))
+
+    def close(self) -> None:
+        # A graceful close keeps the socket until the server has read everything and has answered TLS's shutdown.
+        self.abort()
+
+    def abort(self) -> None:
+        self._unparsed.clear()
+        if self._parsing is not None:
+            self._parsing.cancel()
+            self._parsing = None
+        if (transport := self.transport) is not None:
+            transport.abort()
+        super().close()
+
+    def _parse(self, data: bytes) -> None:
+        with self._budget.charging():
+            super().data_received(data)
+
+    async def _parse_in_turns(self) -> None:
+        while self._unparsed:
+            await self._budget.turn()
+            data = bytes(self._unparsed[:SLICE_BYTES])
+            del self._unparsed[:SLICE_BYTES]
+            self._parse(data)
+        self._parsing = None
+        if self.transport is not None and self.is_connected() and not self._reading_paused:
+            self.transport.resume_reading()
