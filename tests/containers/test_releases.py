@@ -77,7 +77,8 @@ class Network:
         )
 
     def url(self, name: str, port: int) -> str:
-        return f"http://127.0.0.1:{self.containers[name].ports[f'{port}/tcp'][0]['HostPort']}"
+        published = self.containers[name].attrs["NetworkSettings"]["Ports"][f"{port}/tcp"]
+        return f"http://127.0.0.1:{published[0]['HostPort']}"
 
     def mounts(self, name: str) -> list[Path]:
         return [Path(mount["Source"]) for mount in self.containers[name].attrs["Mounts"] if mount["Source"]]

@@ -205,6 +205,7 @@ async def init(
         tuple(public_keys or ()),
         options.authors,
         options.bucket_mib * MIB,
+        options.observer_creators,
     )
     with show_progress("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain)

@@ -1,8 +1,8 @@
 """Resolves the members of a secured bus from command-line options and on-chain operator sets."""
 
 import re
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES
 from hourglass.bus.node_keys import check_public_key
@@ -38,6 +38,7 @@ class NamedMembers:
     public_keys: tuple[str, ...]
     authors: tuple[str, ...] = ()
     bucket_bytes: int = DEFAULT_BUCKET_BYTES
+    observer_creators: Mapping[str, str] = field(default_factory=dict)
 
 
 async def find_members(
@@ -70,7 +71,11 @@ async def find_members(
     plans |= {
         aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
     }
-    plans |= {f"observer-{_validate_observer_name(name)}": observer_access() for name in named.observers}
+    creators = {name: parse_address_argument(text) for name, text in named.observer_creators.items()}
+    plans |= {
+        f"observer-{_validate_observer_name(name)}": observer_access(creators.get(name))
+        for name in named.observers
+    }
     plans |= {
         author_name(creator): author_access(creator, named.bucket_bytes)
         for creator in map(parse_address_argument, named.authors)

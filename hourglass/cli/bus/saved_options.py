@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.server_files import write_atomically
@@ -35,6 +35,8 @@ class BusOptions(StrictModel):
     leaves: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
     observers: tuple[str, ...] = ()
+    observer_creators: dict[str, str] = Field(default={})
+    """The creator whose bundles an observer may also upload, by observer name. Set by `hourglass network init`."""
     authors: tuple[str, ...] = ()
     bucket_mib: int = DEFAULT_BUCKET_BYTES // MIB
     installed_in: Path = Path("/etc/hourglass")

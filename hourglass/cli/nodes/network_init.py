@@ -131,7 +131,7 @@ async def _write_network_files(plan: "RemoteNetworkPlan", folder: Path) -> None:
     from hourglass.testing.remote_network import BUS, OBSERVER, write_network
 
     async with DevelopmentChain.connect(plan.rpc_url) as chain:
-        await await_with_progress(
+        network = await await_with_progress(
             f"Deploying the contracts on {plan.rpc_url}", write_network(plan, chain, folder)
         )
     sets = tuple(str(local_operator_set_id(operator_set)) for operator_set in plan.operator_sets)
@@ -139,5 +139,11 @@ async def _write_network_files(plan: "RemoteNetworkPlan", folder: Path) -> None:
     observer = OBSERVER.removeprefix("observer-")
     save_options(
         folder / BUS,
-        BusOptions(operator_sets=sets, servers=servers, listen=plan.bus[0].listens_on, observers=(observer,)),
+        BusOptions(
+            operator_sets=sets,
+            servers=servers,
+            listen=plan.bus[0].listens_on,
+            observers=(observer,),
+            observer_creators={observer: str(network.deployment.admin.address)},
+        ),
     )
