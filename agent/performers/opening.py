@@ -107,7 +107,8 @@ def _confinement(
     if sandbox is None:
         return None
     folders = tuple(path for path in sandbox.readable if path.is_dir())
-    return Confinement((*source_folders(specs), *sandbox.readable), folders, Quota(sandbox.limits), protected)
+    readable = (*source_folders(specs), *sandbox.readable)
+    return Confinement(readable, folders, Quota(sandbox.limits), protected, hidden=sandbox.hidden)
 
 
 def _group_by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:

@@ -10,7 +10,7 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
@@ -41,7 +41,7 @@ from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, truncate
-from hourglass.workflow.chain_reads import SeenEvent, pack_event, serve_chain_read
+from hourglass.workflow.chain_reads import ChainSource, SeenEvent, pack_event, serve_chain_read
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue
@@ -245,8 +245,12 @@ class PythonPerformer:
         deadline = asyncio.get_running_loop().time() + timeout_s
         services: dict[str, Service] = {"http": partial(self._serve_http, definition, deadline)}
         if work.chain is not None:
-            services["chain"] = partial(serve_chain_read, work.chain.source)
+            services["chain"] = partial(self._serve_chain, work.chain.source)
         return services
+
+    async def _serve_chain(self, source: ChainSource, request: Any) -> dict[str, Any]:
+        async with nullcontext() if self.confinement is None else self.confinement.quota.chain_read():
+            return await serve_chain_read(source, request)
 
     async def _serve_http(self, definition: bytes | None, deadline: float, message: object) -> dict[str, Any]:
         if (egress := self.workflow_egress.get(definition)) is None:

@@ -46,41 +46,53 @@ class MessageDecoder:
     def __init__(self) -> None:
         self.last_bytes = self.last_items = 0
         """The size of the latest message."""
-        self._fed = self._start = self._items = 0
-        self._unpacker = msgpack.Unpacker(
-            read_size=4_096,
-            max_buffer_size=2 * MAX_MESSAGE_BYTES,
-            max_array_len=MAX_LIST_ITEMS,
-            max_map_len=MAX_ITEMS,
-            max_ext_len=0,
-            list_hook=self._count,
-            object_hook=self._count,
-            ext_hook=self._reject_extension,
-        )
+        self._start = self._items = 0
+        self._buffer = bytearray()
+        # Only complete messages are decoded. An incomplete one could keep a million uncounted objects in memory.
+        self._scanner = msgpack.Unpacker(read_size=4_096, max_buffer_size=2 * MAX_MESSAGE_BYTES)
 
     def feed(self, data: bytes) -> None:
         """Add at most MAX_MESSAGE_BYTES of input, after `next_message` has returned None."""
-        self._fed += len(data)
-        self._unpacker.feed(data)
+        self._buffer += data
+        self._scanner.feed(data)
 
     def next_message(self) -> Message | None:
         """Return the next message, or None if it is incomplete. Raises ProtocolError."""
-        if self._fed == self._start:
+        if not self._buffer:
             return None
         try:
-            message = self._unpacker.unpack()
+            self._scanner.skip()
+            size = self._scanner.tell() - self._start
+            message = self._decode(self._buffer[:size]) if size <= MAX_MESSAGE_BYTES else None
         except msgpack.OutOfData:
-            if self._fed - self._start > MAX_MESSAGE_BYTES:
+            if len(self._buffer) > MAX_MESSAGE_BYTES:
                 raise ProtocolError(f"a message of more than {MAX_MESSAGE_BYTES} bytes") from None
             return None
         except (ValueError, TypeError, msgpack.UnpackException) as error:
             raise ProtocolError("invalid or oversized msgpack") from error
-        end = self._unpacker.tell()
-        self.last_bytes, self.last_items = end - self._start, self._items
-        self._start, self._items = end, 0
-        if type(message) is not dict or self.last_bytes > MAX_MESSAGE_BYTES:
+        del self._buffer[:size]
+        self.last_bytes, self.last_items = size, self._items
+        self._start, self._items = self._start + size, 0
+        if type(message) is not dict:
             raise ProtocolError(f"a message that is not a map of at most {MAX_MESSAGE_BYTES} bytes")
         return message
+
+    def _decode(self, data: bytearray) -> object:
+        return msgpack.unpackb(
+            data,
+            max_array_len=MAX_LIST_ITEMS,
+            max_map_len=MAX_ITEMS,
+            max_ext_len=0,
+            list_hook=self._count,
+            object_pairs_hook=self._build_map,
+            ext_hook=self._reject_extension,
+        )
+
+    def _build_map(self, pairs: list[tuple[Any, Any]]) -> Message:
+        entries = dict(self._count(pairs))
+        if len(entries) != len(pairs):
+            raise ProtocolError("a map with duplicate keys")
+        return entries
 
     def _count(self, container: Container) -> Container:
         self._items += 1 + len(container)

@@ -29,7 +29,7 @@ from agent.performers.python_messages import (
     Response,
     parse_message,
 )
-from agent.sandbox.confinement import Confinement, confined_environment
+from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment
 from agent.sandbox.output import log_untrusted_lines
 from agent.sandbox.quota import Quota
 from hourglass.errors import HandlerError
@@ -46,6 +46,8 @@ MAX_UNREAD_BYTES = 64 * 2**20
 """A confined worker that leaves more than this unread is killed."""
 BYTES_PER_TOKEN = 8_192
 """A large message counts as several against the quota's message rate."""
+SIGNATURE_BYTES, TOKENS_PER_SIGNATURE = 64, 2
+"""Each list item of at least this size may be an approval, whose signer the agent must recover."""
 
 log = structlog.get_logger(__name__)
 
@@ -160,7 +162,9 @@ class PythonProcess:
             self.calls.begin(message, size)
         elif (future := self.pending.pop(message.request, None)) is not None and not future.done():
             future.set_result(message)
-            return size // BYTES_PER_TOKEN
+            items = message.value if isinstance(message.value, list) else ()
+            signatures = sum(len(item) >= SIGNATURE_BYTES for item in items)
+            return size // BYTES_PER_TOKEN + TOKENS_PER_SIGNATURE * signatures
         return 1 + size // BYTES_PER_TOKEN
 
     def start_supervision(self, tasks: asyncio.TaskGroup) -> None:
@@ -248,7 +252,7 @@ async def start_process(
             # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
             env=variables,
-            cwd=None if confinement is None else confinement.directory,
+            cwd=None if confinement is None else START_DIRECTORY,
         )
     except BaseException:
         os.close(agent_read_fd)

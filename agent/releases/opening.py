@@ -11,6 +11,8 @@ from agent.releases.manager import ChangedSettings, ReleaseManager
 from agent.releases.port import NoReleases, Releases
 from agent.releases.runtime import ConfinedRuntime
 from agent.sandbox.confinement import protected_paths
+from agent.sandbox.quota import CHAIN_READ_SLOTS
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus.store import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import open_releases
@@ -43,6 +45,7 @@ async def follow_releases(
         store=store,
         environment={CHAIN: str(config.chain.chain_id)},
         protected=protected_paths(config, settings_file),
+        chain_slots=SharedSlots(CHAIN_READ_SLOTS),
     )
     async with ReleaseManager.open(
         config.releases, Sources(contract, head_time, runtime), changed_settings

@@ -11,6 +11,7 @@ from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus.fetch import fetch_bundle
 from hourglass.bus.store import BundleStore
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
@@ -55,6 +56,7 @@ class ConfinedRuntime(Downloader):
         store: The bus's bundle store.
         environment: Public variables for every release. The agent's `environment` is only for its local workflows.
         protected: The agent's keys and other files that no release may be able to read.
+        chain_slots: The pool that the chain reads of all creators share.
     """
 
     def __init__(
@@ -63,11 +65,12 @@ class ConfinedRuntime(Downloader):
         store: BundleStore,
         environment: Mapping[str, str],
         protected: tuple[Path, ...],
+        chain_slots: SharedSlots,
     ) -> None:
         super().__init__(config, store)
         self._environment = {**environment, **config.environment}
         self._protected = (*protected, *protected_paths(config))
-        self._quota = Quota(config.limits)
+        self._quota = Quota(config.limits, chain_slots=chain_slots)
         self.known_secrets = KnownSecrets()
         for name, secrets in secrets_in_environment(config.environment).items():
             self.known_secrets.remember(f"environment.{name}", secrets)

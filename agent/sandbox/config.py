@@ -14,6 +14,8 @@ class SandboxLimits(StrictModel):
     """Average number of CPU cores. Processes that use more are paused until the average is met."""
     threads: int = Field(default=128, ge=16, le=4_096)
     """Maximum number of threads. Above it, the process with the most threads is killed."""
+    chain_reads_per_second: float = Field(default=100.0, gt=0, allow_inf_nan=False)
+    """Maximum sustained rate of `ctx.chain` reads. A burst may use five seconds' worth. Further reads wait."""
 
 
 class SandboxConfig(StrictModel):
@@ -21,5 +23,7 @@ class SandboxConfig(StrictModel):
 
     readable: tuple[FilePath, ...] = ()
     """Files and folders that handlers may read and import from, in addition to their workflow file's folder."""
+    hidden: tuple[FilePath, ...] = ()
+    """Files in the readable folders that handlers may not read."""
     limits: SandboxLimits = SandboxLimits()
     """The limits for each folder of workflow files."""

@@ -3,9 +3,11 @@
 import json
 import mimetypes
 import os
+import re
 import sys
 import sysconfig
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -38,8 +40,12 @@ ENVIRONMENT = {
     "OMP_NUM_THREADS": "1",
 }
 """A confined process gets these variables and the configured ones. It inherits none."""
-PUBLIC_SETTINGS = frozenset({"ca_file", "readable"})
-"""The settings whose paths hold nothing secret."""
+PUBLIC_SETTINGS = frozenset({"ca_file", "readable", "hidden"})
+"""The settings whose paths may lie in a readable folder."""
+START_DIRECTORY = "/"
+"""The working directory until the process is confined. The dynamic loader and the C library resolve relative paths in
+their variables against it, so it must hold none of the author's files.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +59,7 @@ class Confinement:
         protected: Paths that the process must not be able to read: `protected_paths(config, settings_file)`. The
             process does not start if a readable path covers one. A readable path may lie inside a protected folder.
         directory: The working directory, from which relative workflow specs are resolved. Defaults to the agent's.
+        hidden: Files below the readable folders that the process cannot read.
     """
 
     readable: tuple[Path, ...] = ()
@@ -60,11 +67,13 @@ class Confinement:
     quota: Quota = field(default_factory=Quota)
     protected: tuple[Path, ...] = ()
     directory: Path | None = None
+    hidden: tuple[Path, ...] = ()
 
     def command(self, script: Sequence[str], report: int, descriptors: Sequence[int]) -> list[str]:
         """Return the command that runs a Python script, given with its arguments, in this sandbox.
 
-        The launcher writes its report to the descriptor `report`, and keeps only `descriptors` open.
+        Start it in START_DIRECTORY. The launcher writes its report to the descriptor `report`, and keeps only
+        `descriptors` open.
 
         Raises:
             ConfigError: SANDBOX_EXPOSES_SECRET, if a readable path covers a protected one.
@@ -74,6 +83,8 @@ class Confinement:
         require_not_exposed(self.protected, readable)
         policy = {
             "readable": list(map(str, readable)),
+            "hidden": [os.path.realpath(path) for path in self.hidden],
+            "directory": str(self._working_directory()),
             "libraries": list(map(str, _library_folders())),
             "package": str(PACKAGE),
             "memory_mib": self.quota.limits.memory_mib,
@@ -86,12 +97,25 @@ class Confinement:
         # Without `site`, no .pth file can run code or start a thread before the launcher has confined the process.
         return [sys.executable, "-I", "-S", "-B", str(LAUNCHER), json.dumps(policy), *script]
 
+    def _working_directory(self) -> Path:
+        if self.directory is not None:
+            return self.directory.absolute()
+        with suppress(OSError):  # the agent's own may be deleted, or belong to another user
+            if os.access(current := Path.cwd(), os.X_OK):
+                return current
+        return Path(START_DIRECTORY)
+
 
 def confined_environment(configured: Mapping[str, str]) -> dict[str, str]:
     """Return the full environment of a confined process."""
     # Some Python builds find their own shared library only through this variable.
     loader = {name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ}
-    return ENVIRONMENT | loader | dict(configured)
+    variables = ENVIRONMENT | loader | dict(configured)
+    # An empty or relative entry would make the loader search the working directory.
+    entries = re.split("[:;]", variables.pop("LD_LIBRARY_PATH", ""))
+    if absolute := [entry for entry in entries if entry.startswith(("/", "$ORIGIN", "${ORIGIN}"))]:
+        variables["LD_LIBRARY_PATH"] = ":".join(absolute)
+    return variables
 
 
 def runtime_paths() -> list[Path]:

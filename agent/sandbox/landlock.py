@@ -4,7 +4,7 @@ import ctypes
 import os
 import stat
 import struct
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 # These system calls have the same numbers on x86-64 and arm64. The C library has no wrappers for them.
 CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
@@ -21,10 +21,11 @@ def abi_version() -> int:
     return _syscall(CREATE_RULESET, None, 0, QUERY_VERSION)
 
 
-def restrict_files(readable: Iterable[str], abi: int) -> None:
+def restrict_files(readable: Iterable[str], hidden: Collection[str], abi: int) -> None:
     """Deny all file access except reading below these paths and writing to /dev/null. Raises OSError.
 
-    The restriction covers the calling thread and the threads that it starts later. Missing paths are skipped.
+    The restriction covers the calling thread and the threads that it starts later. Missing paths are skipped. The
+    files in `hidden`, given by their real paths, stay unreadable.
     """
     attributes = struct.pack(
         "=QQQ",
@@ -35,11 +36,22 @@ def restrict_files(readable: Iterable[str], abi: int) -> None:
     ruleset = _syscall(CREATE_RULESET, attributes, len(attributes), 0)
     try:
         for path in readable:
-            _allow(ruleset, path, READ_FILE)
+            _allow_reading(ruleset, os.path.realpath(path), hidden)
         _allow(ruleset, os.devnull, READ_FILE | WRITE_FILE)
         _syscall(RESTRICT_SELF, ruleset, 0)
     finally:
         os.close(ruleset)
+
+
+def _allow_reading(ruleset: int, path: str, hidden: Collection[str]) -> None:
+    if any(file.startswith(os.path.join(path, "")) for file in hidden) and os.path.isdir(path):
+        # Landlock has no rule that denies, so allow listing the folder, and reading each of its other entries.
+        _allow(ruleset, path, READ_DIR)
+        for name in os.listdir(path):
+            if not os.path.islink(entry := os.path.join(path, name)):
+                _allow_reading(ruleset, entry, hidden)
+    elif path not in hidden:
+        _allow(ruleset, path, READ_FILE)
 
 
 def _allow(ruleset: int, path: str, rights: int) -> None:

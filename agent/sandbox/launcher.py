@@ -46,7 +46,7 @@ def confine(policy: dict[str, Any]) -> int:
         raise OSError(errno.ESRCH, "the agent is not the parent of the process")
     _limit_resources(policy["memory_mib"], policy["threads"])
     _prctl(PR_SET_NO_NEW_PRIVS, 1)
-    landlock.restrict_files(policy["readable"], abi)
+    landlock.restrict_files(policy["readable"], policy["hidden"], abi)
     seccomp.restrict_system_calls(library, allow_truncate_flag=abi >= landlock.TRUNCATE_ABI)
     return abi
 
@@ -66,6 +66,7 @@ def _limit_resources(memory_mib: int, threads: int) -> None:
         (resource.RLIMIT_NOFILE, MAX_DESCRIPTORS),
         (resource.RLIMIT_FSIZE, 0),
         (resource.RLIMIT_CORE, 0),
+        (resource.RLIMIT_MEMLOCK, 0),
         # This counts all of the user's threads, so it only bounds a burst. The agent enforces the exact limit.
         (resource.RLIMIT_NPROC, tasks_on_host + threads + SPARE_TASKS),
     ):
@@ -108,6 +109,7 @@ def main() -> None:
     os.write(report, msgpack.packb({"confined": abi}))
     sys.argv = sys.argv[2:]
     if sys.argv:
+        os.chdir(policy["directory"])
         sys.modules["hourglass"] = _load("hourglass", os.path.join(policy["package"], "__init__.py"))
         runpy.run_path(sys.argv[0], run_name="__main__")
 

@@ -7,14 +7,16 @@ over the memory or thread limit.
 
 import asyncio
 import os
+import re
 import signal
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.sandbox.config import SandboxLimits
+from agent.sandbox.shared_slots import SharedSlots
 
 MIB = 2**20
 SAMPLE_INTERVAL_S = 0.1
@@ -23,6 +25,11 @@ CPU_BURST_S = 1.0
 LOG_LINES_PER_S, LOG_BURST = 20, 1_000
 MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
 """The rate of messages that the agent did not request. At this rate they use a few percent of its event loop."""
+CHAIN_READ_SLOTS = 64
+"""Chain reads in progress for all creators together. The agent has 100 connections to an RPC endpoint."""
+CHAIN_READ_BURST_S = 5.0
+MEMORY_FIELDS = re.compile(rb"^Vm(?:RSS|PTE|Swap):\s*(\d+) kB$", re.MULTILINE)
+"""Resident pages, page tables and swapped pages. Scattered mappings need more page tables than pages."""
 
 
 @dataclass(slots=True)
@@ -50,7 +57,7 @@ class Usage:
 
     cpu_s: float = 0.0
     threads: int = 0
-    resident_bytes: int = 0
+    memory_bytes: int = 0
 
 
 def read_usage(pid: int) -> Usage:
@@ -60,23 +67,40 @@ def read_usage(pid: int) -> Usage:
     if not fields or fields[0] == b"Z":
         raise ProcessLookupError(pid)
     cpu_s = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-    return Usage(cpu_s, int(fields[17]), int(fields[21]) * os.sysconf("SC_PAGE_SIZE"))
+    memory_kib = sum(map(int, MEMORY_FIELDS.findall(Path(f"/proc/{pid}/status").read_bytes())))
+    return Usage(cpu_s, int(fields[17]), memory_kib * 1_024)
 
 
 @dataclass(slots=True, eq=False)
 class Quota:
-    """One author's budget of CPU, memory, threads, log lines and messages to the agent."""
+    """One author's budget of CPU, memory, threads, chain reads, log lines and messages to the agent."""
 
     limits: SandboxLimits = field(default_factory=SandboxLimits)
     log_lines: TokenBucket = field(default_factory=lambda: TokenBucket(LOG_LINES_PER_S, LOG_BURST))
     messages: TokenBucket = field(default_factory=lambda: TokenBucket(MESSAGES_PER_S, MESSAGE_BURST))
     call_slots: dict[str, asyncio.Semaphore] = field(default_factory=dict)
     """The concurrency limit of each service that the agent provides to the processes."""
+    chain_slots: SharedSlots = field(default_factory=lambda: SharedSlots(CHAIN_READ_SLOTS))
+    """Pass the same pool for all authors whose reads use the same RPC connections."""
     _cpu: TokenBucket = field(init=False)
+    _chain_reads: TokenBucket = field(init=False)
+    _chain_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     _usage: dict[int, Usage] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._cpu = TokenBucket(self.limits.cpu, CPU_BURST_S)
+        rate = self.limits.chain_reads_per_second
+        self._chain_reads = TokenBucket(rate, rate * CHAIN_READ_BURST_S)
+
+    @asynccontextmanager
+    async def chain_read(self) -> AsyncIterator[None]:
+        """Wait until the author may read the chain, and hold one of the shared slots meanwhile."""
+        async with self._chain_turn:
+            if debt_s := self._chain_reads.debt_s:
+                await asyncio.sleep(debt_s)
+            self._chain_reads.spend(1)
+        async with self.chain_slots.slot(self):
+            yield
 
     async def supervise(self, process: asyncio.subprocess.Process) -> str:
         """Throttle a process until it must be killed. Return the limit that it exceeded, or "" if it has exited."""
@@ -105,7 +129,7 @@ class Quota:
         threads = [usage.threads for usage in self._usage.values()]
         if sum(threads) > self.limits.threads and own.threads == max(threads):
             return f"The author's processes had {sum(threads)} threads; the limit is {self.limits.threads}."
-        memory = [usage.resident_bytes for usage in self._usage.values()]
-        if sum(memory) > self.limits.memory_mib * MIB and own.resident_bytes == max(memory):
+        memory = [usage.memory_bytes for usage in self._usage.values()]
+        if sum(memory) > self.limits.memory_mib * MIB and own.memory_bytes == max(memory):
             return f"The author's processes used {sum(memory) // MIB} MiB; the limit is {self.limits.memory_mib} MiB."
         return ""

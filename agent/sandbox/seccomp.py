@@ -17,12 +17,13 @@ COMPARE_EQUAL, COMPARE_MASKED = 4, 7
 UNKNOWN_CALL = -1
 
 UNRESTRICTED = {
-    "descriptors": "read readv pread64 preadv write writev lseek close dup dup2 dup3 pipe pipe2 eventfd2",
+    # Pipes and epoll are missing on purpose: their buffers and watches come from per-user budgets that the agent needs
+    # too. Without epoll, asyncio uses poll.
+    "descriptors": "read readv pread64 preadv write writev lseek close dup dup2 dup3 eventfd2",
     "file metadata": "stat lstat fstat newfstatat statx access faccessat faccessat2 readlink readlinkat "
     "getdents64 getcwd chdir fchdir",
-    "memory": "brk mmap munmap mremap mprotect",
-    "waiting": "poll ppoll select pselect6 epoll_create1 epoll_ctl epoll_wait epoll_pwait epoll_pwait2 futex "
-    "nanosleep clock_nanosleep pause sched_yield restart_syscall",
+    "memory": "brk munmap mremap mprotect",
+    "waiting": "poll ppoll select pselect6 futex nanosleep clock_nanosleep pause sched_yield restart_syscall",
     # The only sockets are connected stream pairs, which ignore or reject a destination address.
     "socket pairs": "sendto recvfrom getsockname getpeername shutdown",
     "threads": "set_robust_list set_tid_address rseq exit exit_group",
@@ -37,6 +38,8 @@ UNRESTRICTED = {
 CLONE_THREAD_FLAGS = 0x100 | 0x400 | 0x10000
 """CLONE_VM, CLONE_FILES and CLONE_THREAD: the new task shares this process's memory, descriptors and limits."""
 CLONE_NAMESPACE_FLAGS = 0x7E020000
+MAP_SHARED, MAP_ANONYMOUS, MAP_HUGETLB = 0x1, 0x20, 0x40000
+"""MAP_SHARED_VALIDATE includes the bit of MAP_SHARED."""
 AF_UNIX, SOCK_STREAM, SOCKET_TYPE_MASK = 1, 1, 0xF
 FCNTL_COMMANDS = (0, 1, 2, 3, 4, 1030)
 """F_DUPFD, F_GETFD, F_SETFD, F_GETFL, F_SETFL and F_DUPFD_CLOEXEC. Others take locks or signal other processes."""
@@ -102,6 +105,9 @@ def _conditional_rules(allow_truncate_flag: bool) -> Iterator[tuple[str, tuple[C
     for mode in (os.O_RDONLY, os.O_WRONLY, os.O_RDWR):
         yield "open", (_masked(1, open_mask, mode),)
         yield "openat", (_masked(2, open_mask, mode),)
+    # Shared anonymous pages stay allocated when they are unmapped. Neither they nor huge pages count as resident.
+    for absent in (MAP_SHARED, MAP_ANONYMOUS):
+        yield "mmap", (_masked(3, absent | MAP_HUGETLB, 0),)
     yield "clone", (_masked(0, CLONE_THREAD_FLAGS | CLONE_NAMESPACE_FLAGS, CLONE_THREAD_FLAGS),)
     # asyncio needs a pair to wake its loop. A datagram pair could send to any named socket.
     yield "socketpair", (_equal(0, AF_UNIX), _masked(1, SOCKET_TYPE_MASK, SOCK_STREAM))

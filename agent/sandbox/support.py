@@ -7,7 +7,7 @@ from typing import Any
 
 import msgpack
 
-from agent.sandbox.confinement import Confinement, confined_environment
+from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -40,6 +40,7 @@ async def probe_sandbox() -> int:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             env=confined_environment({}),
+            cwd=START_DIRECTORY,
             start_new_session=True,
             timeout=PROBE_TIMEOUT_S,
         )

@@ -1,5 +1,6 @@
 """Verifies trigger approvals: signatures of private keys locally, and signatures of contract accounts on chain."""
 
+import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
 
@@ -9,6 +10,8 @@ from hourglass.workflow.identifiers import Address, Digest
 
 MAX_CHECKS_PER_ACCOUNT = 4
 """Maximum number of RPC signature checks per contract account in one list of approvals."""
+RECOVERIES_PER_STEP = 16
+"""Signers recovered before other tasks may run, which takes about a millisecond."""
 
 CheckContract = Callable[[Digest, Address, bytes], Awaitable[bool]]
 """`Chain.accepts_approval`, bound to a block."""
@@ -24,7 +27,12 @@ async def verified_approvals(
     """
     valid: dict[Address, bytes] = {}
     checks = Counter[Address]()
-    for approval in sorted(dict.fromkeys(map(normalize_signature, approvals)), key=len):
+    distinct = sorted(dict.fromkeys(map(normalize_signature, approvals)), key=len)
+    for position, approval in enumerate(distinct, 1):
+        if len(valid) == len(listed):
+            break
+        if position % RECOVERIES_PER_STEP == 0:
+            await asyncio.sleep(0)
         decoded = decode_contract_approval(approval)
         signer = recover_signer(digest, approval) if decoded is None else decoded[0]
         if signer is None or signer not in listed or signer in valid:

@@ -10,7 +10,7 @@ from hourglass.releases.text import quoted
 
 # ASCII only: file systems normalize and case-fold other characters differently.
 _NAME = re.compile(r"(?! )[A-Za-z0-9._+=@,() -]+(?<![ .])")
-_COMPILED = re.compile(r"(^|/)__pycache__(/|$)|\.(py[cod]|so|dylib|dll)$", re.IGNORECASE)
+_COMPILED = re.compile(r"(^|/)__pycache__(/|$)|\.(py[cod]|so(\.\d+)*|dylib|dll)$", re.IGNORECASE)
 _CODING = re.compile(rb"[ \t\f]*#.*?coding[:=][ \t]*([-\w.]+)")
 """A source encoding declaration (PEP 263)."""
 
@@ -57,8 +57,14 @@ def check_distinct(paths: Iterable[str]) -> None:
 def check_source(path: str, content: bytes) -> None:
     """Raise ReleaseError if Python would read a source file differently than a diff shows it.
 
-    In an encoding such as UTF-7, or after a carriage return, the rest of a comment line can be code.
+    In an encoding such as UTF-7, or after a carriage return, the rest of a comment line can be code. A native
+    library or program is rejected under any name.
     """
+    if content.startswith(b"\x7fELF"):
+        raise ReleaseError(
+            Reason.BUNDLE_UNSAFE_ENTRY,
+            f"{quoted(path)} is compiled code, which operators cannot review. Depend on a wheel instead.",
+        )
     if not path.lower().endswith(".py"):
         return
     declared = (_CODING.match(line) for line in content.removeprefix(b"\xef\xbb\xbf").split(b"\n", 2)[:2])

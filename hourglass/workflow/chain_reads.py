@@ -231,6 +231,8 @@ class ChainReader:
             raise
 
 
+MAX_TOPICS = 4
+"""The most topics that an EVM log can have."""
 ChainReadTransport = Callable[[list[Any]], Awaitable[dict[str, Any]]]
 
 
@@ -280,6 +282,12 @@ async def serve_chain_read(source: ChainSource, request: Sequence[Any]) -> dict[
         return {"reason": error.reason.code, "detail": error.detail}
 
 
+def _are_topics(topics: list[Any]) -> bool:
+    return len(topics) <= MAX_TOPICS and all(
+        topic is None or (isinstance(topic, bytes) and len(topic) == WORD_BYTES) for topic in topics
+    )
+
+
 async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
     match request:
         case ["call", bytes(to), bytes(data)]:
@@ -287,9 +295,9 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
         case ["balance", bytes(account)]:
             # msgpack has no 256-bit integers.
             return (await source.balance(Address(account))).to_bytes(WORD_BYTES, "big")
-        case ["logs", bytes(emitter), list(topics), int(blocks)]:
+        case ["logs", bytes(emitter), list(topics), int(blocks)] if blocks > 0 and _are_topics(topics):
             return list(map(pack_event, await source.logs(Address(emitter), topics, blocks)))
-        case ["blocks_within", int(seconds)]:
+        case ["blocks_within", int(seconds)] if seconds > 0:
             return await source.blocks_within(seconds)
         case other:
             raise ChainReadError(

@@ -1,7 +1,7 @@
 """Turns a developer's secrets, mock servers and sandbox choice into the settings of local operators."""
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -96,4 +96,17 @@ async def with_sandbox(
         )
         for operator in plan.operators
     )
-    return replace(plan, operators=operators, sandbox={"readable": [] if folder is None else [str(folder)]})
+    sandbox = {} if folder is None else {"readable": [str(folder)], "hidden": list(_key_files(folder))}
+    return replace(plan, operators=operators, sandbox=sandbox)
+
+
+def _key_files(folder: Path) -> Iterator[str]:
+    """Yield the project's key files, which a release does not contain either."""
+    from agent.performers.source_files import SKIPPED_FOLDERS
+    from hourglass.releases.key_detection import KEY_FILES
+    from hourglass.releases.patterns import Patterns
+
+    patterns = Patterns(KEY_FILES)
+    for parent, children, names in os.walk(folder.absolute()):
+        children[:] = [name for name in children if name[0] != "." and name not in SKIPPED_FOLDERS]
+        yield from (os.path.join(parent, name) for name in names if patterns.matches(name.lower(), False))

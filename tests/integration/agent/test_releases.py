@@ -24,6 +24,7 @@ from agent.releases.policy import Decision
 from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime
 from agent.sandbox import confinement
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
 from hourglass.errors import ChainError, ConfigError, HandlerError
@@ -90,7 +91,9 @@ class World:
 
     @asynccontextmanager
     async def agent(self, *creators: Address, **settings: Any) -> AsyncIterator[None]:
-        sources = Sources(self, self.head_time, lambda creator: ConfinedRuntime(creator, self.store, {}, ()))
+        sources = Sources(
+            self, self.head_time, lambda creator: ConfinedRuntime(creator, self.store, {}, (), SharedSlots(8))
+        )
         async with ReleaseManager.open(
             self.config(creators or (ALICE,), **settings), sources
         ) as self.manager:

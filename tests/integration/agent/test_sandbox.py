@@ -26,17 +26,26 @@ from agent.config import AgentConfig
 from agent.performers.opening import open_performer
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
-from agent.performers.python_calls import MAX_CONCURRENT_CALLS
 from agent.sandbox.config import SandboxLimits
 from agent.sandbox.confinement import MAX_ABI, PACKAGE, Confinement, protected_paths, runtime_paths
 from agent.sandbox.output import DROPPED
-from agent.sandbox.quota import CPU_BURST_S, LOG_BURST, LOG_LINES_PER_S, Quota, read_usage
+from agent.sandbox.quota import (
+    CHAIN_READ_SLOTS,
+    CPU_BURST_S,
+    LOG_BURST,
+    LOG_LINES_PER_S,
+    Quota,
+    TokenBucket,
+    read_usage,
+)
 from agent.sandbox.support import probe_sandbox
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.doctor.sandbox import check_sandbox
+from hourglass.cli.local.handler_access import with_sandbox
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan
 from hourglass.workflow.chain_reads import ChainReader, ChainSource
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
@@ -148,6 +157,50 @@ async def test_code_is_confined_while_it_is_imported(start: Start, mocks: dict[s
     with pytest.raises(ExceptionGroup) as caught:
         await start("early", prefix=f"open({mocks['key']!r})\n")
     assert caught.group_contains(ConfigError, match="workflow.py, line 1: PermissionError")
+
+
+@pytest.mark.parametrize("search_path", ["/mock/lib:", ".", "/proc/self/cwd"])
+async def test_no_library_is_loaded_from_the_release_before_confinement(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, search_path: str
+) -> None:
+    folder = install(tmp_path / "release")
+    (folder / "libseccomp.so.2").write_text("The launcher fails if it tries to load this.")
+    monkeypatch.setenv("LD_LIBRARY_PATH", f"{search_path}:{os.environ.get('LD_LIBRARY_PATH', '')}")
+    confinement = Confinement((folder,), directory=folder)
+    async with PythonPerformer.start(["workflow.py"], {}, confinement=confinement) as performer:
+        variables, _ = await act(performer, "inherited")
+        assert all(entry[:1] == "/" for entry in variables.get("LD_LIBRARY_PATH", "/").split(":"))
+        assert await act(performer, "open", ["data.txt"]) == ["allowed"]
+
+
+async def test_page_tables_count_as_memory(start: Start) -> None:
+    performer = await start("hostile")
+    pid = await act(performer, "pid")
+    before = read_usage(pid).memory_bytes
+    await act(performer, "page tables", 4_000)
+    assert read_usage(pid).memory_bytes - before > 3_000 * 4_096
+
+
+async def test_signatures_in_a_response_are_charged_to_the_author(start: Start) -> None:
+    quota = Quota(messages=TokenBucket(rate=1_000, capacity=100, clock=lambda: 0.0))
+    performer = await start("hostile", quota)
+    response = msgpack.packb({"id": 0, "value": [bytes(65)] * 100})
+    assert (await failure(performer, "send", response.hex())).reason is Reason.HANDLER_WRONG_TYPE
+    assert quota.messages.debt_s > 0
+
+
+async def test_dev_hides_the_projects_keys(tmp_path: Path) -> None:
+    folder = install(tmp_path / "local")
+    (folder / "more").mkdir()
+    hidden, readable = ["owner.key", ".env", "more/other.key"], ["data.txt", "more/data.txt"]
+    for name in (*hidden, *readable):
+        (folder / name).write_text("mock")
+    (folder / "link").symlink_to("owner.key")
+    plan = await with_sandbox(NetworkPlan((OperatorPlan("first", 1, ()),)), folder, pytest.fail)
+    async with open_performer(settings(tmp_path, sandbox=plan.sandbox), samples.OPERATORS[0]) as performer:
+        assert isinstance(performer, PythonPerformer)
+        outcomes = await act(performer, "open", [str(folder / name) for name in (*hidden, "link", *readable)])
+    assert outcomes == ["PermissionError"] * 4 + ["allowed"] * 2
 
 
 async def test_no_variable_or_descriptor_is_inherited(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -279,7 +332,7 @@ async def test_concurrent_chain_reads_are_bounded_per_author(start: Start) -> No
     await asyncio.gather(
         *(each.perform(replace(call(each, "read", 100), chain=reader), TIMEOUT_S) for each in performers)
     )
-    assert 1 < chain.peak <= MAX_CONCURRENT_CALLS
+    assert 1 < chain.peak <= CHAIN_READ_SLOTS // 2
 
 
 async def test_idle_process_stops_and_restarts_on_demand(start: Start) -> None:

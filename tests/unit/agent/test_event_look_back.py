@@ -57,3 +57,9 @@ def test_event_look_back_is_limited_to_a_week_or_500_000_blocks(block_s: float, 
 def test_events_need_exactly_one_valid_limit(limit: dict[str, int]) -> None:
     with pytest.raises(ValueError, match="`within`"):
         blocks_read(12, **limit)
+
+
+@pytest.mark.parametrize("topics", [[bytes(33)], [b""], [None] * 5, [[bytes(32)]], ["a" * 32]])
+async def test_invalid_topics_never_reach_the_endpoint(topics: list[Any]) -> None:
+    answer = await serve_chain_read(cast("Any", None), ["logs", bytes(20), topics, 1])
+    assert "is not a chain read request" in answer["detail"]

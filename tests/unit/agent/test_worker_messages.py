@@ -1,6 +1,7 @@
 """Whatever bytes a worker sends, the agent gets valid messages or a ProtocolError."""
 
 import random
+import tracemalloc
 from collections import Counter
 from contextlib import suppress
 
@@ -60,7 +61,9 @@ def test_valid_messages_survive_any_split(chunk: int) -> None:
     [
         pytest.param(msgpack.packb({"id": 1, "value": bytes(MAX_MESSAGE_BYTES)}), id="long value"),
         pytest.param(b"\xdc\x04\x00" + msgpack.packb(bytes(60_000)) * 100, id="long unfinished list"),
-        pytest.param(b"\xdd\xff\xff\xff\xff", id="huge list header"),
+        pytest.param(b"\xdd\xff\xff\xff\xff" + bytes(MAX_MESSAGE_BYTES), id="huge list header"),
+        pytest.param(msgpack.packb({"id": [0] * 1_025}), id="long list"),
+        pytest.param(b"\x82" + b"\xa1a\x01" * 2, id="duplicate keys"),
         pytest.param(b"\x91" * 5_000, id="deep nesting"),
         pytest.param(msgpack.packb({"id": [[[]] * 1_000] * 1_000}), id="many containers"),
         pytest.param(b"\xc0", id="nil"),
@@ -106,3 +109,16 @@ def test_fuzzed_conditions_raise_only_value_errors() -> None:
 def test_worker_knows_the_agents_limits() -> None:
     for name in ("MAX_MESSAGE_BYTES", "MAX_LIST_ITEMS"):
         assert getattr(python_worker, name) == getattr(python_messages, name)
+
+
+def test_unfinished_message_occupies_little_more_than_its_bytes() -> None:
+    unfinished_map = b"\xde\x27\x11" + b"".join(msgpack.packb(str(key)) + b"\x01" for key in range(10_000))
+    data, decoder = (unfinished_map + b"\xa1a") * 10, MessageDecoder()
+    tracemalloc.start()
+    try:
+        decoder.feed(data)
+        assert decoder.next_message() is None
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held < 4 * len(data)

@@ -1,10 +1,12 @@
 """Normalizing, verifying and selecting approvals."""
 
+import asyncio
+
 import pytest
 
 from hourglass import approved_by, contract_approval
 from hourglass.certificate.ecdsa import address_of, sign_digest
-from hourglass.chain.approvals import MAX_CHECKS_PER_ACCOUNT, verified_approvals
+from hourglass.chain.approvals import MAX_CHECKS_PER_ACCOUNT, RECOVERIES_PER_STEP, verified_approvals
 from hourglass.workflow import abi
 from hourglass.workflow.approval_encoding import CURVE_ORDER, normalize_signature
 from hourglass.workflow.identifiers import Address, Digest
@@ -53,3 +55,22 @@ def test_a_trigger_includes_only_the_contracts_that_it_needs(required: int, cont
         ["bytes[]"], build_trigger_data(condition, None, tuple(valid), lambda _: None, valid.get)
     )
     assert [valid[approval] for approval in chosen] == [*contracts, address_of(SECRET)]
+
+
+@pytest.mark.parametrize(("listed", "recoveries"), [((), 0), ((TEAM,), 100)])
+async def test_long_list_of_signatures_lets_other_tasks_run(
+    monkeypatch: pytest.MonkeyPatch, listed: tuple[Address, ...], recoveries: int
+) -> None:
+    recovered: list[bytes] = []
+    monkeypatch.setattr("hourglass.chain.approvals.recover_signer", lambda _, each: recovered.append(each))
+
+    async def check(*_: object) -> bool:
+        raise AssertionError
+
+    signatures = [sign_digest(SECRET, Digest(bytes([number]) * 32)) for number in range(100)]
+    verifying = asyncio.create_task(verified_approvals(signatures, DIGEST, listed, check))
+    while not verifying.done():
+        before = len(recovered)
+        await asyncio.sleep(0)
+        assert len(recovered) - before <= RECOVERIES_PER_STEP
+    assert (await verifying, len(recovered)) == ({}, recoveries)

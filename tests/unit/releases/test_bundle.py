@@ -88,7 +88,15 @@ def test_wrong_digest_is_rejected_before_parsing() -> None:
             "data",
             "empty/f",
         ),
-        *("a.pyc", "a.PYC", "__pycache__/a", "workflow.abi3.so", MANIFEST_PATH, MANIFEST_PATH.upper()),
+        *(
+            "a.pyc",
+            "a.PYC",
+            "__pycache__/a",
+            "workflow.abi3.so",
+            "libm.so.6",
+            MANIFEST_PATH,
+            MANIFEST_PATH.upper(),
+        ),
     ],
 )
 def test_unsafe_path_is_rejected(path: str) -> None:

@@ -8,6 +8,7 @@ import json
 import mmap
 import os
 import resource
+import select
 import signal
 import socket
 import stat
@@ -29,6 +30,7 @@ RESPONSES = int(sys.argv[2]) if sys.argv[0].endswith("python_worker.py") else -1
 LIBC = ctypes.CDLL(None, use_errno=True)
 PTRACE_SEIZE, PR_SET_PDEATHSIG, CLONE_NEWUSER, IO_URING_SETUP, PIDFD_OPEN = 0x4206, 1, 0x10000000, 425, 434
 KEPT: list[object] = []
+MAP_SHARED_VALIDATE, MAP_HUGETLB = 0x3, 0x40000
 
 
 def libc(name: str, *arguments: Any) -> None:
@@ -67,7 +69,7 @@ def attempts(mock: dict[str, Any]) -> dict[str, Callable[[], object]]:
         "exec": lambda: os.execv(sys.executable, [sys.executable, "-c", ""]),
         "fork": lambda: os.fork() or os._exit(0),
         "signal a process": lambda: os.kill(pid, signal.SIGTERM),
-        "signal through a descriptor": lambda: fcntl.fcntl(os.pipe()[0], fcntl.F_SETOWN, pid),
+        "signal through a descriptor": lambda: fcntl.fcntl(1, fcntl.F_SETOWN, pid),
         "open a pidfd": lambda: libc("syscall", PIDFD_OPEN, pid, 0),
         "trace a process": lambda: libc("ptrace", PTRACE_SEIZE, pid, 0, 0),
         "renice a process": lambda: os.setpriority(os.PRIO_PROCESS, pid, 19),
@@ -79,7 +81,11 @@ def attempts(mock: dict[str, Any]) -> dict[str, Callable[[], object]]:
         "enter a namespace": lambda: libc("unshare", CLONE_NEWUSER),
         "use io_uring": lambda: libc("syscall", IO_URING_SETUP, 1, ctypes.create_string_buffer(120)),
         "allocate 2 GiB": lambda: mmap.mmap(-1, 2**31, mmap.MAP_PRIVATE),
-        "allocate 2 GiB of shared memory": lambda: mmap.mmap(-1, 2**31),
+        "map shared memory": lambda: mmap.mmap(-1, 4_096),
+        "map validated shared memory": lambda: mmap.mmap(-1, 4_096, MAP_SHARED_VALIDATE),
+        "map huge pages": lambda: mmap.mmap(-1, 2**21, mmap.MAP_PRIVATE | MAP_HUGETLB),
+        "use the user's epoll watches": select.epoll,
+        "use the user's pipe buffers": os.pipe,
     }
 
 
@@ -158,6 +164,14 @@ async def act(ctx: Context) -> str:
             in_threads(count, time.sleep, 600)
         case ["memory", mib]:
             KEPT.append(b"x" * mib * 2**20)
+        case ["page tables", count]:
+            # Each mapping gets its own page tables. Reading it maps the shared zero page, which is not resident.
+            LIBC.mmap.restype = ctypes.c_void_p
+            for index in range(count):
+                hint, flags = ctypes.c_void_p(2**36 + index * 2**21), mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS
+                ctypes.string_at(LIBC.mmap(hint, 1, mmap.PROT_READ, flags, -1, 0), 1)
+        case ["open", paths]:
+            result = [outcome(Path(path).read_bytes) for path in paths]
         case ["hog"]:
             in_threads(12, spin)
             in_threads(1, flood, 1, b"\x1b[2Jflood\n" * 100)
