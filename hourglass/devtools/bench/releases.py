@@ -88,11 +88,11 @@ async def _publish(payer: Payer, project: Path, number: int) -> float:
 
 def _resident_mib(agent: int) -> float:
     """Return the resident memory of an agent and its child processes. Shared pages count once for each process."""
-    total = read_usage(agent).resident_bytes
+    total = read_usage(agent).memory_bytes
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
             if int(stat.read_bytes().rpartition(b")")[2].split()[1]) == agent:
-                total += read_usage(int(stat.parent.name)).resident_bytes
+                total += read_usage(int(stat.parent.name)).memory_bytes
     return total / MIB
 
 
