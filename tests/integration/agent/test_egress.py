@@ -40,6 +40,7 @@ from agent.releases.config import CreatorConfig
 from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime
 from agent.sandbox.confinement import Confinement
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass import HttpRefusedError
 from hourglass.cli.nodes.node_start import exposed_secrets
 from hourglass.errors import HandlerError
@@ -538,7 +539,11 @@ async def test_result_is_checked_only_for_secrets_that_its_code_may_have_seen(wo
     }
     runtimes = {
         address: ConfinedRuntime(
-            CreatorConfig.model_validate({"address": str(address), **own}), cast("Any", None), {}, ()
+            CreatorConfig.model_validate({"address": str(address), **own}),
+            cast("Any", None),
+            {},
+            (),
+            SharedSlots(8),
         )
         for address, own in ((owner, settings), (rival, {}))
     }
