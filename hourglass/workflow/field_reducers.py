@@ -168,7 +168,9 @@ def common_items(share: str = "1/3") -> Reducer[Any]:
     """Return the sorted, distinct items that more than a share of the observing stake listed, which may be none.
 
     Byzantine stake up to that share cannot add an item that no honest operator listed. Repeating an item does not add
-    weight. The result can be longer than any one observation: with "1/3", up to three times as long.
+    weight. The result can be longer than any one observation: with "1/3", up to three times as long. A result
+    above the limit of 16,384 bytes cannot be certified, so keep each observation below that share of the limit: with
+    "1/3", below 5,400 bytes.
 
     Args:
         share: A fraction such as "1/3" or a percentage such as "50%", above 0 and below 1.

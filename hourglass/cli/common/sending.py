@@ -49,6 +49,8 @@ RERUN_SAFE_FUNCTIONS = frozenset(
     }
 )
 """Contract functions that a command skips when it is run again, so that rerunning is safe."""
+RESUMED_CALL = "(resumed)"
+"""Replaces the function name of a mined call that its command skips when it is run again."""
 MAX_DISPLAYED_NUMBER = 2**128
 """Numbers at or above this limit mean "unlimited" and are omitted from call descriptions."""
 
@@ -141,12 +143,17 @@ def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
     return "", f"a call of {to}{ether}"
 
 
+def mark_last_call_rerun_safe() -> None:
+    """Record that a rerun skips the last mined call, although other commands would repeat its function."""
+    mined_calls[-1:] = [(RESUMED_CALL, text) for _, text in mined_calls[-1:]]
+
+
 def mined_calls_text() -> str:
     """Summarize the transactions mined so far, for display after an error. Empty if there are none."""
     if not mined_calls:
         return ""
     lines = "\n".join(f"  {text}" for _, text in mined_calls)
-    is_safe = all(function in RERUN_SAFE_FUNCTIONS for function, _ in mined_calls)
+    is_safe = all(function in {*RERUN_SAFE_FUNCTIONS, RESUMED_CALL} for function, _ in mined_calls)
     advice = (
         "Run the command again to resume from this point."
         if is_safe

@@ -20,6 +20,7 @@ from hourglass.cli.common.output import Format, Output, show, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.fees.app import wei_of
+from hourglass.cli.insurance.withdrawn_releases import require_announced, warn_about_withdrawn
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import CoverOffer, EvmCover, build_account_call
@@ -56,7 +57,9 @@ async def list_(
     cover = await _find_cover(payer, contract)
     await _warn_about_legacy_offers(payer)
     workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
-    rows = [await _offer_row(cover, cover_offer) for cover_offer in await cover.offers(workflow_id)]
+    offers = await cover.offers(workflow_id)
+    await warn_about_withdrawn(payer, offers)
+    rows = [await _offer_row(cover, cover_offer) for cover_offer in offers]
     show(output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows)
 
 
@@ -102,6 +105,7 @@ async def offer(
     cover = await _find_cover(payer, contract)
     await _warn_about_legacy_offers(payer)
     workflow_id = (await context.workflow(workflow, creator)).workflow_id
+    await require_announced(payer, workflow_id)
     terms = workflow_id, payload_hash, max_insured_wei, round(premium * BPS_PER_PERCENT)
     await payer.send(cover.call("offerFor", *terms, value_wei=deposit_wei))
     own_offers = [
@@ -127,6 +131,7 @@ async def renew(
     """
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
+    await require_announced(payer, (await cover.offer(offer)).workflow_id)
     await payer.send(cover.call("renew", offer))
     show_record(output, await _offer_row(cover, await cover.offer(offer)))
 

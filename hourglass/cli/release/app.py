@@ -108,7 +108,8 @@ async def publish(
     project: Annotated[
         str | None,
         typer.Option(
-            help="The label that groups this project's releases. Default: the first workflow's name."
+            help="The label that groups this project's releases. Default: the label of the workflows' current "
+            "release, or else the first workflow's name."
         ),
     ] = None,
     deposit: Annotated[
@@ -204,13 +205,18 @@ async def withdraw(
     context: AccountContext,
     digest: Annotated[str, typer.Argument(help=DIGEST_HELP)],
     yes: YesOption = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Withdraw even if one of the release's versions is insured.")
+    ] = False,
     output: Output = Format.table,
 ) -> None:
     """Withdraw an announcement, so that operators stop serving the release. An account can have 64 announcements.
 
     Executions that still run the release may fail, and you can no longer roll back to it. The release of a workflow's
-    latest version cannot be withdrawn.
+    latest version cannot be withdrawn. While an insurance offer for one of its versions is open, --force is required,
+    because any buyer could then collect the insured amount.
     """
+    from hourglass.cli.insurance.withdrawn_releases import require_uninsured
     from hourglass.cli.release.history import require_releases, short_digest
     from hourglass.cli.release.status import load_history
 
@@ -221,6 +227,8 @@ async def withdraw(
             f"The latest version of {current[0].definition.name!r} runs release {short_digest(entry.digest)}: "
             "publish another release, or roll back, first."
         )
+    if not force:
+        await require_uninsured(payer, history.versions_of(entry.digest))
     require_consent(f"Withdraw {short_digest(entry.digest)}? Executions that still run it may fail.", yes)
     releases = await require_releases(payer.chain, payer.network.chain)
     receipt = await payer.send(releases.withdraw(entry.digest))

@@ -15,7 +15,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.cli.release.history import events_since
 from hourglass.client.connection import Connection
@@ -89,6 +89,7 @@ class StreamMover:
             moving.append(stream.start)
             if stream.start.payload not in replacements:
                 replacements[stream.start.payload] = await self._start_replacement(stream)
+                mark_last_call_rerun_safe()
         if not moving:
             return outcomes
         print_note(f"Waiting for the first certified values of version {self.latest.version}.")
@@ -198,6 +199,7 @@ class StreamMover:
             await self.payer.send(CancelExecution(old.execution_id))
         else:
             await self.payer.send(EvmSchedules.build_owner_call(old.initiator, "cancel", old.execution_id))
+            mark_last_call_rerun_safe()
 
     async def _is_running(self, execution_id: ExecutionId) -> bool:
         view = await self.payer.chain.execution(execution_id)

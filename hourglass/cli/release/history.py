@@ -63,23 +63,39 @@ class ReleaseHistory:
 
         The newest release is the last to have been registered for the first time. A rollback does not change that, so
         repeating an interrupted rollback resumes it, and neither goes further back nor returns to the faulty release.
+        Withdrawn releases count too, so that a withdrawal cannot redirect a rollback.
         """
-        announced = {entry.digest: entry for entry in self.announcements if project in (None, entry.project)}
-        registered = [
-            announced[digest]
+        announced = {entry.digest: entry for entry in self.announcements}
+        released = [
+            (version.definition.name, digest)
             for version in self.versions
-            if (digest := release_of(version.definition)) is not None and digest in announced
+            if (digest := release_of(version.definition)) is not None
         ]
-        if len(projects := sorted({entry.project for entry in registered})) > 1:
+        own = {
+            digest
+            for _, digest in released
+            if digest in announced and project in (None, announced[digest].project)
+        }
+        if len(projects := sorted({announced[digest].project for digest in own})) > 1:
             raise invalid_config(
                 f"{self.creator} has several projects ({', '.join(projects)}): pass --project, or a digest."
             )
+        # A withdrawal deletes the label, so the workflows' names identify the project of a withdrawn release.
+        names = {name for name, digest in released if digest in own}
+        own |= {digest for name, digest in released if name in names and digest not in announced}
+        registered = [digest for _, digest in released if digest in own]
         by_first_registration = list(dict.fromkeys(registered))
         if len(by_first_registration) <= 1:
             raise unknown_name(
                 f"{self.creator} has no earlier release to return to: see `hourglass release list`."
             )
-        return next(entry for entry in reversed(registered) if entry != by_first_registration[-1])
+        target = next(digest for digest in reversed(registered) if digest != by_first_registration[-1])
+        if target not in announced:
+            raise unknown_name(
+                f"The previous release, {short_digest(target)}, was withdrawn: name a digest from "
+                "`hourglass release list`."
+            )
+        return announced[target]
 
 
 async def require_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases:

@@ -43,7 +43,7 @@ from hourglass.releases.text import quoted
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
-from hourglass.workflow.release import with_release
+from hourglass.workflow.release import release_of, with_release
 
 
 async def publish_project(
@@ -61,7 +61,8 @@ async def publish_project(
         payer: The creator.
         folder: The project folder.
         options: How to wait and register.
-        project: The label of the announcement. Default: the name of the first workflow.
+        project: The label of the announcement. Default: that of the workflows' current release, or else the
+            name of the first workflow.
         mirrors: HTTPS URLs of the bundle. If empty, an existing announcement keeps its mirrors.
         deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
 
@@ -85,6 +86,8 @@ async def publish_project(
             f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
             "`hourglass release withdraw`."
         )
+    if project is None:
+        project = await _current_label(payer, workflows, announced)
     switch = Switch(known.project if known else project_label(project, workflows[0].name), bundle.digest)
     print_note(
         f"Release {short_digest(bundle.digest)} of {switch.project}: {len(bundle.files)} files, "
@@ -111,6 +114,15 @@ def load_workflows(folder: Path) -> list[Workflow]:
     """Load the project's workflows that have phases, in the order of `hourglass.yaml`."""
     loaded = {workflow.name: workflow for workflow in map(load_workflow, load_project(folder).specs(folder))}
     return [workflow for workflow in loaded.values() if not workflow.has_only_tasks]
+
+
+async def _current_label(
+    payer: Payer, workflows: Sequence[Workflow], announced: Sequence[Announcement]
+) -> str | None:
+    """Return the label of the newest release that the latest version of one of these workflows runs."""
+    versions = [await payer.chain.latest_workflow(payer.address, workflow.name) for workflow in workflows]
+    current = {release_of(version.definition) for version in versions if version is not None}
+    return next((entry.project for entry in reversed(announced) if entry.digest in current), None)
 
 
 def project_label(given: str | None, first_workflow: str) -> str:

@@ -1,6 +1,8 @@
 """Registers an earlier release again. Its definitions and consumers come from the chain, so none of its code runs."""
 
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
@@ -12,8 +14,9 @@ from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.identifiers import ChainId, PhaseIndex
 from hourglass.workflow.release import release_of
+
+T = TypeVar("T")
 
 
 async def roll_back(payer: Payer, digest: str | None, project: str | None, options: SwitchOptions) -> Switch:
@@ -43,29 +46,51 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
             print_note(
                 f"! {version.definition.name} is not part of that release, and keeps its current code."
             )
-    definitions = [await _with_settings(payer, version) for version in versions.values()]
+    registered = history.versions_of(target.digest)
+    definitions = [
+        await _with_settings(payer, [each for each in registered if each.definition.name == name])
+        for name in versions
+    ]
     switch = Switch(target.project, target.digest)
     async with open_bus(payer.network, options) as bus:
         await switch_to(payer, bus, switch, definitions, options)
     return switch
 
 
-async def _with_settings(payer: Payer, version: RegisteredWorkflow) -> WorkflowDefinition:
-    """Return a version's definition with the settings that are stored outside it: consumers and hash-only storage."""
-    chain, network = payer.chain, payer.network
+async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> WorkflowDefinition:
+    """Return a workflow's definition with the settings that are stored outside it: consumers and hash-only storage.
+
+    `versions` are the workflow's versions of one release, oldest first. Each setting takes its own transaction, so an
+    interrupted switch leaves a version without some. Each therefore comes from the newest version that has it.
+    """
+    chain, network, definition = payer.chain, payer.network, versions[-1].definition
     deliveries, reports = (
         await open_deliveries(chain, network.chain),
         await open_reports(chain, network.chain),
     )
+    ids = [
+        each.workflow_id
+        for each in reversed(versions)
+        if each.definition_hash == versions[-1].definition_hash
+    ]
+
+    async def newest(read: Callable[..., Awaitable[T | None]], *arguments: int) -> T | None:
+        for workflow_id in ids:
+            if found := await read(workflow_id, *arguments):
+                return found
+        return None
+
     phases = []
-    for number, phase in enumerate(version.definition.phases):
-        key = version.workflow_id, PhaseIndex(number)
+    for index, phase in enumerate(definition.phases):
         remote = [
-            await reports.consumer_of(*key, ChainId(destination.chain_id))
+            await newest(reports.consumer_of, index, destination.chain_id)
             for destination in network.chains
             if reports is not None
         ]
-        local = None if deliveries is None else await deliveries.consumer_of(*key)
+        local = None if deliveries is None else await newest(deliveries.consumer_of, index)
         phases.append(replace(phase, consumer=local, remote_consumers=tuple(filter(None, remote))))
-    hash_only = await chain.hash_only_phases(version.workflow_id)
-    return replace(version.definition, phases=tuple(phases)).with_hash_only(hash_only or frozenset())
+        for consumer in filter(None, (local, *remote)):
+            where = "" if consumer is local else f" on chain {consumer.chain_id}"
+            print_note(f"{definition.name} delivers {phase.name} to {consumer.account}{where}.")
+    hash_only = await newest(chain.hash_only_phases)
+    return replace(definition, phases=tuple(phases)).with_hash_only(hash_only or frozenset())

@@ -51,8 +51,15 @@ def test_rollback_picks_the_previous_release_and_repeating_it_picks_the_same(
     assert history(registered + target).rollback_target(None).digest == digest(target)
 
 
-def test_rollback_skips_withdrawn_releases_and_other_projects() -> None:
-    assert history("ABC", announced="AC").rollback_target(None).digest == digest("A")
+def test_a_withdrawal_never_redirects_a_rollback() -> None:
+    assert history("ABCB", announced="AB").rollback_target(None).digest == digest("B")
+    assert history("AxByz", announced="ABz").rollback_target("shop").digest == digest("A")
+    for registered, announced in (("ABAC", "BC"), ("BAC", "BC"), ("ABC", "AC")):
+        with pytest.raises(ConfigError, match="was withdrawn: name a digest"):
+            history(registered, announced).rollback_target(None)
+
+
+def test_rollback_skips_other_projects() -> None:
     assert history("AxBy").rollback_target("shop").digest == digest("A")
     with pytest.raises(ConfigError, match=r"several projects \(feed, shop\)"):
         history("AxBy").rollback_target(None)

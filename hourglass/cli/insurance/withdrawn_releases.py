@@ -1,0 +1,63 @@
+"""Keeps insurance and withdrawn releases apart.
+
+Agents refuse a withdrawn release, so its executions are certain to fail. `ExecutionCover` does not read announcements,
+and would still insure them.
+"""
+
+from collections.abc import Sequence
+
+from hourglass.chain.releases import open_releases
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.errors import ConfigError
+from hourglass.extensions.insurance.contract import CoverOffer, EvmCover
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import WorkflowId
+from hourglass.workflow.release import release_of
+
+
+async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> None:
+    """Raise ConfigError if an offer can insure, or is insuring, an execution of one of these versions."""
+    try:
+        cover = await EvmCover.find(payer.chain)
+    except ConfigError:
+        return
+    ids = {version.workflow_id for version in versions}
+    for offer in await cover.offers():
+        if offer.workflow_id in ids and (offer.available_wei or offer.covered_wei):
+            raise invalid_config(
+                f"Offer {offer.number} of {offer.underwriter} insures a version of this release, whose executions "
+                "would then fail and be paid out. Have the underwriter run `hourglass cover withdraw`, or pass --force."
+            )
+
+
+async def require_announced(payer: Payer, workflow_id: WorkflowId) -> None:
+    """Raise ConfigError if the version runs a release that is not announced."""
+    if await _is_withdrawn(payer, workflow_id):
+        raise invalid_config(
+            f"The release of workflow 0x{workflow_id.hex()} is withdrawn, so every insured execution would be paid "
+            "out: insure the workflow's latest version instead."
+        )
+
+
+async def warn_about_withdrawn(payer: Payer, offers: Sequence[CoverOffer]) -> None:
+    """Print a warning for each open offer whose version runs a release that is not announced."""
+    open_offers = [offer for offer in offers if offer.available_wei]
+    ids = {offer.workflow_id for offer in open_offers}
+    withdrawn = {workflow_id for workflow_id in ids if await _is_withdrawn(payer, workflow_id)}
+    for offer in open_offers:
+        if offer.workflow_id in withdrawn:
+            print_note(
+                f"! Offer {offer.number} insures a withdrawn release, whose executions fail. "
+                "Its underwriter closes it with `hourglass cover withdraw`."
+            )
+
+
+async def _is_withdrawn(payer: Payer, workflow_id: WorkflowId) -> bool:
+    version = await payer.chain.workflow(workflow_id)
+    if version is None or (digest := release_of(version.definition)) is None:
+        return False
+    if (releases := await open_releases(payer.chain, payer.network.chain)) is None:
+        return False
+    return all(entry.digest != digest for entry in await releases.announcements(version.creator))

@@ -1,0 +1,223 @@
+"""`release publish`, `rollback` and `withdraw` on a chain without nodes: interruptions, labels and insurance."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from shared_chain import SharedChain
+from typer.testing import CliRunner
+
+from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.codec import load_contract
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import Payer, describe_call, quiet_payer
+from hourglass.cli.release.handover import StreamMover
+from hourglass.cli.release.publishing import publish_project
+from hourglass.cli.release.rollback import roll_back
+from hourglass.cli.release.switching import Switch, SwitchOptions
+from hourglass.client.execution import start
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
+from hourglass.workflow.release import release_of
+
+SOURCE = """
+from hourglass import Consumer, Context, Workflow, price_above
+
+shop, ticker, audit = Workflow("shop"), Workflow("ticker"), Workflow("audit", timeout=600)
+TERMS = dict(operator_set=1, threshold="66.67%")
+ticker.every("@daily", overlap="start")
+
+@shop.immediate(**TERMS, timeout=60, deliver_to=["{consumer}", Consumer("{consumer}", chain_id=31338)])
+async def quote(ctx: Context) -> int:
+    return {code}
+
+@shop.conditional(
+    **TERMS, timeout=60, when=price_above(0), triggered_by="source", stored="hash", deliver_to="{consumer}"
+)
+async def settle(ctx: Context) -> bytes:
+    return b""
+
+@ticker.continuous(**TERMS, timeout="1h", interval="1s", keep="latest")
+async def price(ctx: Context) -> int:
+    return {code}
+
+@audit.immediate(**TERMS, timeout=60)
+async def check(ctx: Context) -> int:
+    return {code}
+"""
+SOURCE_ACCOUNT = Address(b"\x51" * 20)
+FORCED = SwitchOptions(force=True, trigger_sources=(SOURCE_ACCOUNT,))
+Command = Callable[[], Awaitable[Switch]]
+
+
+class Interrupted(BaseException):
+    """Stands for Ctrl-C."""
+
+
+@dataclass
+class Author:
+    payer: Payer
+    folder: Path
+
+    def publishing(self, code: int, *workflows: str, deposit: str | None = None) -> Command:
+        project, config = self.folder / f"release-{code}", self.payer.network.chain
+        project.mkdir()
+        (project / "hourglass.yaml").write_text(
+            yaml.safe_dump({"workflows": [f"w.py:{name}" for name in workflows]})
+        )
+        (project / "w.py").write_text(SOURCE.format(code=code, consumer=config.releases))
+        # No agent runs, so nothing requests the mirror.
+        mirrors = [config.rpc_url.replace("http", "https")]
+        return partial(publish_project, self.payer, project, FORCED, mirrors=mirrors, deposit=deposit)
+
+    async def run(self, *command: str, is_refused: bool = False) -> str:
+        arguments = [*command, "-n", str(self.folder / "network.yaml")]
+        finished = await asyncio.to_thread(CliRunner().invoke, app, arguments)
+        text = " ".join(f"{finished.output} {finished.exception or ''}".split())
+        assert bool(finished.exit_code) == is_refused, text
+        return text
+
+    async def state(self) -> dict[str, Any]:
+        """Return everything that a switch sets."""
+        chain, config, creator = self.payer.chain, self.payer.network.chain, self.payer.address
+        deliveries, reports = await open_deliveries(chain, config), await open_reports(chain, config)
+        schedules = await open_schedules(chain, config)
+        shop, ticker = [await chain.latest_workflow(creator, name) for name in ("shop", "ticker")]
+        assert deliveries is not None
+        assert reports is not None
+        assert schedules is not None
+        assert shop is not None
+        assert ticker is not None
+        streams = StreamMover(self.payer, ticker)._running_streams()
+        return {
+            "versions": [(each.version, release_of(each.definition)) for each in (shop, ticker)],
+            "consumers": [await deliveries.consumer_of(shop.workflow_id, PhaseIndex(n)) for n in (0, 1)],
+            "remote": await reports.consumer_of(shop.workflow_id, PhaseIndex(0), ChainId(31338)),
+            "hash only": await chain.hash_only_phases(shop.workflow_id),
+            "sources": shop.authorized_triggers,
+            "schedules": [
+                await deliveries.is_sponsored_starter(creator, each.schedule)
+                for each in await schedules.overview()
+            ],
+            "streams": [(each.starter, each.version.version) async for each in streams],
+        }
+
+
+@asynccontextmanager
+async def author_on(shared_chain: SharedChain, folder: Path) -> AsyncIterator[Author]:
+    async with shared_chain.as_deployed() as (chain, deployed):
+        (folder / "owner.key").write_text(deployed.admin.secret.hex())
+        (folder / "owner.key").chmod(0o600)
+        file, source = folder / "network.yaml", deployed.settings(chain.rpc_url, chain.chain_id)
+        settings: dict[str, Any] = {"chain": source, "key": {"file": str(folder / "owner.key")}}
+        file.write_text(json.dumps(settings))
+        async with quiet_payer(load_network(file)) as payer:
+            code = load_contract("Reports").creation(str(deployed.state_machine), str(deployed.deliveries))
+            source["reports"] = str((await payer.deploy("Reports", code))[0])
+        # These commands need the two settings, but connect to neither.
+        other = {"rpc_url": chain.rpc_url, "chain_id": 31338, "deliveries": source["deliveries"]}
+        settings |= {"chains": [other], "aggregators": [chain.rpc_url]}
+        file.write_text(json.dumps(settings))
+        async with quiet_payer(load_network(file)) as payer:
+            yield Author(payer, folder)
+
+
+@pytest.fixture(autouse=True)
+def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+async def test_publish_and_rollback_resume_after_every_transaction(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each command is stopped after each transaction, and must send and set what an uninterrupted one does."""
+    send, sent, is_interrupting = TransactionSender.send, list[str](), False
+
+    async def send_and_stop(sender: Any, call: Call, *arguments: Any) -> Receipt:
+        receipt = await send(sender, call, *arguments)
+        sent.append(describe_call(call, sender.chain)[0])
+        if is_interrupting:
+            raise Interrupted
+        return receipt
+
+    async def all_are_live(_: StreamMover, payloads: set[bytes], timeout_s: float) -> set[bytes]:
+        return payloads
+
+    monkeypatch.setattr(TransactionSender, "send", send_and_stop)
+    monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
+
+    async def finish(command: Command, interrupt: bool) -> Switch:
+        nonlocal is_interrupting
+        is_interrupting = interrupt
+        for _ in range(20):
+            with suppress(Interrupted):
+                switch, is_interrupting = await command(), False
+                return switch
+        raise AssertionError(f"The command makes no progress: {sent}")
+
+    outcomes = []
+    for interrupt in (False, True):
+        (folder := tmp_path / str(interrupt)).mkdir()
+        async with author_on(shared_chain, folder) as author:
+            payer = author.payer
+            sent.clear()
+            first = await finish(author.publishing(1, "shop", "ticker", deposit="1"), interrupt)
+            states = [await author.state()]
+            ticker = await payer.chain.latest_workflow(payer.address, "ticker")
+            assert ticker is not None
+            await start(payer.chain, payer.sender, ticker, b"own")
+            await payer.send(
+                EvmSchedules.build_owner_call(Address.parse(first.schedules[0]["schedule"]), "startNow")
+            )
+            rollback = partial(roll_back, payer, None, None, SwitchOptions(force=True))
+            for command in (author.publishing(2, "shop", "ticker", deposit="1"), rollback):
+                await finish(command, interrupt)
+                states.append(await author.state())
+            outcomes.append((states, sent.copy()))
+    assert outcomes[1] == outcomes[0]
+    published, _, restored = states
+    assert all([*published["consumers"], published["remote"]])
+    assert published["hash only"] == {0, 1}
+    assert (published["sources"], published["schedules"]) == ((SOURCE_ACCOUNT,), [True])
+    assert restored == published | {
+        "versions": [(3, first.digest)] * 2,
+        "streams": [("creator", 3), ("timed schedule", 3)],
+    }
+
+
+async def test_a_new_first_workflow_keeps_the_project_label(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        first = await author.publishing(1, "shop")()
+        assert (await author.publishing(2, "audit", "shop")()).project == "shop"
+        assert (await roll_back(author.payer, None, None, FORCED)).digest == first.digest
+
+
+async def test_commands_keep_insurance_away_from_a_withdrawn_release(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        first = await author.publishing(1, "audit")()
+        offer = "cover", "offer", f"0x{first.registrations['audit'].workflow_id.hex()}", "5", "--premium", "2"
+        await author.run("deploy", "execution-cover")
+        await author.run(*offer)
+        await author.publishing(2, "audit")()
+        withdraw = "release", "withdraw", first.digest.hex(), "--yes"
+        assert "insures a version of this release" in await author.run(*withdraw, is_refused=True)
+        assert "withdrawn" not in await author.run("cover", "list")
+        await author.run(*withdraw, "--force")
+        assert "Offer 0 insures a withdrawn release" in await author.run("cover", "list")
+        for command in (offer, ("cover", "renew", "0")):
+            assert "is withdrawn" in await author.run(*command, is_refused=True)
