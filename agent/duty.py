@@ -38,6 +38,7 @@ from agent.checks import (
     speculative_round,
 )
 from agent.condition import ConditionMet
+from agent.releases.port import ReleaseId
 from agent.series_checks import (
     scope_of,
     series_bytes,
@@ -118,6 +119,10 @@ class OperatorIO(PipelineIO, Protocol):
 
     async def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes | Rejection:
         """Run the phase's reducer on the proposed observations and return the encoded result."""
+        ...
+
+    def check_release(self, release: ReleaseId) -> Rejection | None:
+        """Reject a release that the operator does not accept now."""
         ...
 
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
@@ -500,6 +505,10 @@ class Duty:
         return outcome
 
     async def _sign(self, verified: Verified[ChainSnapshot], result: bytes) -> Attestation | Rejection:
+        # A series or a remembered result gets here without a call to the release's code.
+        release = verified.snapshot.release
+        if release is not None and (rejection := self.io.check_release(release)):
+            return rejection
         signed = await verified.attest(result)
         if isinstance(signed, Attestation):
             self._attestations[signed.slot.round] = signed

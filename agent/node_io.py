@@ -15,6 +15,7 @@ from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
 from agent.read_point import read_point_of
 from agent.refusal_log import RefusalLog
+from agent.releases.port import ReleaseId
 from agent.remote_deliveries import DestinationChains, WatchedChains
 from agent.report_reader import ReportReader
 from agent.self_check.missed_phases import MissedPhases
@@ -144,6 +145,14 @@ class NodeIO:
             return await self._causes.check(origin)
         except ChainError as error:
             return Rejection(error.reason, error.detail)
+
+    def check_release(self, release: ReleaseId) -> Rejection | None:
+        """Reject a release that the operator does not accept now."""
+        try:
+            self.connections.handlers.releases.require_accepted(release)
+        except HandlerError as error:
+            return Rejection(error.reason, error.detail)
+        return None
 
     @step("condition")
     async def evaluate_condition(

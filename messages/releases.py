@@ -15,7 +15,7 @@ from hourglass.workflow.identifiers import Address
 KEY_PREFIX = "hourglass.releases."
 MAX_DETAIL_LENGTH = 200
 MAX_METADATA_BYTES = 64 * 1024
-"""The size of all entries together, in equal shares per creator. NATS allows 128 KiB of metadata per consumer."""
+"""The size of all entries together. NATS allows 128 KiB of metadata per consumer."""
 
 
 class ReleaseStatus(Enum):
@@ -56,12 +56,14 @@ class ReleaseState:
 def encode_release_states(states: Mapping[Address, Mapping[bytes, ReleaseState]]) -> dict[str, str]:
     """Return the consumer metadata for each accepted creator's states by digest.
 
+    Each creator gets an equal share, plus a part of what the others leave unused.
     List the most important releases first: as a creator's share runs out, details and then entries are omitted.
     """
-    metadata = {}
-    for creator, by_digest in states.items():
+    metadata: dict[str, str] = {}
+    unused = MAX_METADATA_BYTES
+    for creator, by_digest in sorted(states.items(), key=lambda item: _full_size(item[1])):
         key = _key(creator)
-        room, entries = MAX_METADATA_BYTES // len(states) - len(key), []
+        room, entries = unused // (len(states) - len(metadata)) - len(key), []
         for digest, state in by_digest.items():
             entry = _entry(digest, state, _printable(state.detail))
             if len(entry) + 2 > room // 2:
@@ -71,6 +73,7 @@ def encode_release_states(states: Mapping[Address, Mapping[bytes, ReleaseState]]
                 break
             entries.append(entry)
         metadata[key] = "{" + ",".join(entries) + "}"
+        unused -= len(key) + len(metadata[key])
     return metadata
 
 
@@ -85,6 +88,12 @@ def decode_release_state(notes: Mapping[str, str], creator: Address, digest: byt
     except (ValueError, TypeError, KeyError, RecursionError):
         pass
     return ReleaseState(ReleaseStatus.UNKNOWN)
+
+
+def _full_size(states: Mapping[bytes, ReleaseState]) -> int:
+    return sum(
+        len(_entry(digest, state, state.detail[:MAX_DETAIL_LENGTH])) for digest, state in states.items()
+    )
 
 
 def _entry(digest: bytes, state: ReleaseState, detail: str) -> str:

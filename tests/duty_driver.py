@@ -119,6 +119,9 @@ class Operator:
         self.origins.append(origin)
         return self.cause
 
+    def check_release(self, release):
+        return self.outcomes.get("check_release")
+
     def schedule_tick(self, request, after_s) -> None:
         self.waits_s.append(after_s)
 

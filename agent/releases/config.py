@@ -17,8 +17,8 @@ class CreatorConfig(StrictModel):
     address: ChecksummedAddress
     """The account that announces the releases and registers their workflows."""
     delay_s: float | None = Field(default=None, ge=0)
-    """Accept each release automatically this long after its announcement, unless you reject it first. If unset, each
-    release needs `hourglass agent releases approve`.
+    """Accept each release automatically after the running agent has held its bundle for this long, unless you reject
+    it first. If unset, each release needs `hourglass agent approve`.
     """
     egress: EgressConfig = EgressConfig()
     """The secrets, private hosts and limits for the releases' `ctx.http` requests."""

@@ -7,7 +7,7 @@ one applies the policy, so that a rejection takes effect while the RPC endpoint 
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
@@ -37,6 +37,8 @@ MAX_RECORDS = 2 * MAX_ANNOUNCEMENTS
 MAX_FAILURE_LENGTH = 1_000
 USE_RESOLUTION_S = 600
 """The resolution of `Record.used_at`, which spares the disk a write for every call."""
+REVIEW_RESOLUTION_S = 60
+"""How often the progress of a delay is saved. A restart extends the delay by the unsaved part."""
 REFUSALS = {
     ReleaseStatus.REJECTED: Reason.RELEASE_REJECTED,
     ReleaseStatus.WAITING_FOR_DELAY: Reason.RELEASE_DELAYED,
@@ -119,6 +121,13 @@ class Job:
             self.task.cancel()
 
 
+def _coarse(records: Mapping[bytes, Record]) -> dict[bytes, Record]:
+    return {
+        digest: replace(record, review_s=record.review_s // REVIEW_RESOLUTION_S)
+        for digest, record in records.items()
+    }
+
+
 class CreatorReleases:
     """One accepted creator's releases. Must be used only from the event loop."""
 
@@ -135,8 +144,10 @@ class CreatorReleases:
         self._wake = asyncio.Event()
         self._announced: dict[bytes, Announcement] = {}
         """The current announcements, latest first."""
-        self._read_at: float | None = None
+        self._has_read = False
         self._now = 0
+        self._in_review: set[bytes] = set()
+        """The releases whose delay was running at the latest read of the chain. Empty if that read failed."""
         self._records: dict[bytes, Record] = {}
         self._saved: dict[bytes, Record] = {}
         self._decisions: dict[bytes, Decision | None] = {}
@@ -228,19 +239,25 @@ class CreatorReleases:
         # A rejection during the call must also stop its result from being signed.
         self._require_servable(digest)
 
-    def _require_servable(self, digest: bytes) -> None:
-        subject = f"Release 0x{digest.hex()} of {self.address}"
+    def require_accepted(self, digest: bytes) -> None:
+        """Raise HandlerError unless the release is announced, and neither waiting nor rejected."""
         if digest not in self._announced:
-            reason = Reason.RELEASE_STARTING if self._read_at is None else Reason.RELEASE_UNANNOUNCED
-            raise HandlerError(reason, f"{subject}.")
-        state = self._state(digest)
-        if state.status in REFUSALS:
-            remaining = "" if state.until is None else f"{state.until - self._now} s remain"
-            raise HandlerError(
-                REFUSALS[state.status], ": ".join(filter(None, (subject, remaining, state.detail))) + "."
-            )
+            reason = Reason.RELEASE_UNANNOUNCED if self._has_read else Reason.RELEASE_STARTING
+            raise HandlerError(reason, f"Release 0x{digest.hex()} of {self.address}.")
+        if (hold := self._hold(digest)) is not None:
+            raise self._refusal(digest, hold)
+
+    def _require_servable(self, digest: bytes) -> None:
+        self.require_accepted(digest)
+        if (state := self._state(digest)).status in REFUSALS:
+            raise self._refusal(digest, state)
         if (failure := self._records[digest].failure) is not None:
             raise HandlerError(*failure)
+
+    def _refusal(self, digest: bytes, state: ReleaseState) -> HandlerError:
+        remaining = "" if state.until is None else f"{state.until - self._now} s remain"
+        parts = f"Release 0x{digest.hex()} of {self.address}", remaining, state.detail
+        return HandlerError(REFUSALS[state.status], ": ".join(filter(None, parts)) + ".")
 
     def _job_for_call(self, digest: bytes) -> Job:
         job = self._active_job(digest)
@@ -283,30 +300,39 @@ class CreatorReleases:
             await asyncio.sleep(self._shared.poll_interval_s)
 
     async def _read_announcements(self) -> None:
-        clock = asyncio.get_running_loop().time
-        read_at = clock()
+        in_review, self._in_review = self._in_review, set()
         listed = await self._sources.announcements.announcements(self.address)
         announced = {announcement.digest: announcement for announcement in reversed(listed)}
         is_delaying = any(state.status is ReleaseStatus.WAITING_FOR_DELAY for state in self.states().values())
         if announced != self._announced or is_delaying:
-            now = await self._sources.head_time()
+            now = max(await self._sources.head_time(), self._now)
             # Read before a release becomes known, so that it cannot run before its rejection is noticed.
             await self._read_decisions(announced)
-            absent_s = None if self._read_at is None else clock() - self._read_at
             for digest, announcement in announced.items():
-                self._records[digest] = policy.observe(
-                    self._records.get(digest), announcement.announced_at, now, absent_s, self.config.delay_s
-                )
+                record = self._records.get(digest)
+                if record is not None and digest in in_review:
+                    record = policy.reviewed(record, now - self._now, self._shared.poll_interval_s)
+                self._records[digest] = policy.observe(record, announcement.announced_at)
                 if announcement != self._announced.get(digest):
                     self._retries.pop(digest, None)
-            if self._read_at is None:
+            if not self._has_read:
                 latest = {announcement.project: announcement.digest for announcement in listed}
                 self._unchecked = set(latest.values())
             self._announced, self._now = announced, now
+            self._in_review = set(filter(self._is_delay_running, announced))
             self._read_secrets()
             self._forget_withdrawn()
             self._wake.set()
-        self._read_at = read_at
+        self._has_read = True
+
+    def _is_delay_running(self, digest: bytes) -> bool:
+        hold = self._hold(digest)
+        return (
+            hold is not None and hold.status is ReleaseStatus.WAITING_FOR_DELAY and self._is_readable(digest)
+        )
+
+    def _is_readable(self, digest: bytes) -> bool:
+        return self._records[digest].secrets is not None and self._installer.has_bundle(digest)
 
     def _forget_withdrawn(self) -> None:
         needed = {*self._announced, *(job.digest for job in self._jobs)}
@@ -340,10 +366,15 @@ class CreatorReleases:
         read = self._installer.folder.read_decision
         decisions = await self._installer.in_thread(lambda: {digest: read(digest) for digest in digests})
         self._decisions.update(decisions)
+        for digest, decision in decisions.items():
+            if decision is not None and digest in self._records:
+                self._update(digest, is_rejected=decision is Decision.REJECTED)
 
     def _read_secrets(self) -> None:
         declared = {
-            digest: (self._records[digest].hosts, self._records[digest].secrets) for digest in self._announced
+            digest: (self._records[digest].hosts, self._records[digest].secrets)
+            for digest in self._announced
+            if self._hold(digest) is None
         }
         missing = {
             (hosts, secrets): self._runtime.missing_secrets(hosts, secrets) if secrets else ()
@@ -385,9 +416,7 @@ class CreatorReleases:
             if hold is None:
                 if not record.has_loaded or record.failure is not None or digest in self._unchecked:
                     self._start_job(digest, runs_code=True)
-            elif hold.status in policy.WAITING and (
-                record.secrets is None or record.unreviewable_since is not None
-            ):
+            elif hold.status in policy.WAITING and not self._is_readable(digest):
                 self._start_job(digest, runs_code=False)
 
     def _advertise(self) -> None:
@@ -405,13 +434,13 @@ class CreatorReleases:
             self.advertised = states
 
     async def _tidy_folder(self) -> None:
-        if self._read_at is None:
+        if not self._has_read:
             return
         used_at = {
             digest: max(record.used_at, record.announced_at) for digest, record in self._records.items()
         }
         await self._installer.evict(self.config, used_at, self._pinned())
-        if (records := dict(self._records)) != self._saved:
+        if _coarse(records := dict(self._records)) != _coarse(self._saved):
             await self._installer.in_thread(self._installer.folder.write_records, records)
             self._saved = records
 
@@ -451,7 +480,7 @@ class CreatorReleases:
                 return
             async with self._runtime.start(installation) as code:
                 job.code = code
-                self._update(job.digest, has_loaded=True, failure=None)
+                self._update(job.digest, has_loaded=True, is_accepted=self._is_allowed(job), failure=None)
                 self._retries.pop(job.digest, None)
                 self._unchecked.discard(job.digest)
                 job.settled.set()
@@ -465,7 +494,7 @@ class CreatorReleases:
     async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
         """Download the release, and install it if the job may run it."""
         bundle = await self._installer.bundle(announcement, self._runtime.download, self._room())
-        self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest, self._now)
+        self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest)
         self._read_secrets()
         if not job.runs_code:
             self._update(job.digest, failure=None)

@@ -2,7 +2,7 @@
 
 agent.lock
 decisions/<creator>-<digest>                "approved" or "rejected", written by the operator's commands
-<creator>/records.json                      delays and outcomes, written by the agent
+<creator>/records.json                      delays, outcomes and a copy of the rejections, written by the agent
 <creator>/bundles/<digest>.tar
 <creator>/installed/<digest>/code/          the only two folders that the release's process can read
 <creator>/installed/<digest>/packages/
@@ -134,11 +134,12 @@ def write_atomically(path: Path, data: bytes) -> None:
 
 
 def _decode_record(fields: Mapping[str, Any]) -> Record:
-    since, secrets, failure = fields["unreviewable_since"], fields["secrets"], fields["failure"]
+    secrets, failure = fields["secrets"], fields["failure"]
     return Record(
         int(fields["announced_at"]),
-        int(fields["delay_from"]),
-        None if since is None else int(since),
+        int(fields["review_s"]),
+        fields["is_accepted"] is True,
+        fields["is_rejected"] is True,
         None if secrets is None else tuple(map(str, secrets)),
         tuple(map(str, fields["hosts"])),
         fields["has_loaded"] is True,

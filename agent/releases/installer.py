@@ -84,17 +84,28 @@ class Installer:
         """Find the releases on disk, and delete whatever an interrupted agent left incomplete."""
         self._bundles, self.installed = await self.in_thread(_scan, self.folder)
 
+    def has_bundle(self, digest: bytes) -> bool:
+        """Return True if the bundle is on disk."""
+        return digest in self._bundles
+
     async def bundle(self, announcement: Announcement, download: Download, max_bytes: int) -> Bundle:
         """Return the bundle from disk, or download and save it. Raises HourglassError or OSError."""
         digest = announcement.digest
         bundle = await self.in_thread(self.folder.read_bundle, digest)
         if bundle is None:
+            self._bundles.pop(digest, None)
             # The download itself refuses a size beyond the format's limit, with a more specific reason.
             if max_bytes < announcement.size <= MAX_BUNDLE_BYTES:
                 raise _no_room(announcement.size, max_bytes)
             bundle = await self.in_thread(open_bundle, await download(announcement), digest)
+            # Counted first, because the write completes even if the task is cancelled.
             self._bundles[digest] = len(bundle.data)
-            await self.in_thread(write_atomically, self.folder.bundle_file(digest), bundle.data)
+            try:
+                await self.in_thread(write_atomically, self.folder.bundle_file(digest), bundle.data)
+            except OSError:
+                del self._bundles[digest]
+                raise
+        self._bundles[digest] = len(bundle.data)
         return bundle
 
     async def install(self, bundle: Bundle, index: str | None, max_bytes: int) -> Installation:

@@ -63,6 +63,13 @@ class ReleaseManager:
         releases = self._creators.get(creator)
         return KnownSecrets() if releases is None else releases.known_secrets
 
+    def require_accepted(self, release: ReleaseId) -> None:
+        """Raise HandlerError unless the operator accepts the release now."""
+        if (creator := self._creators.get(release.creator)) is None:
+            NoReleases().require_accepted(release)
+        else:
+            creator.require_accepted(release.digest)
+
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return the states of each accepted creator's announced releases, latest first."""
         return {address: creator.states() for address, creator in self._creators.items()}

@@ -3,8 +3,8 @@
     announced ─▶ waiting for delay or approval ─▶ installing ─▶ ready
                  └▶ rejected (at any time)        └▶ failed, missing secret
 
-The delay is the operator's time for review, so it counts only while a review is possible: it starts no earlier than the
-announcement became visible, and it is extended by the time for which the bundle could not be downloaded.
+The delay is the operator's time for review. It counts only the time in which a running agent saw the announcement and
+held the bundle, because only then is the operator alerted and able to read the code.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -19,6 +19,10 @@ FIRST_RETRY_S = 2.0
 MAX_RETRY_S = 600.0
 MAX_DOWNLOAD_RETRY_S = 30.0
 """Lower than MAX_RETRY_S, because a missing bundle is cheap to check and its author is waiting after uploading it."""
+MAX_STEP_S = 300
+"""The most that one read of the chain adds to a review, beyond the poll interval. A longer step means that the agent
+was suspended or that its endpoint lagged.
+"""
 WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
 
 
@@ -34,10 +38,12 @@ class Record:
     """The agent's persistent knowledge of one release. Times are block timestamps, except for `used_at`."""
 
     announced_at: int
-    delay_from: int
-    """The start of the delay. It never decreases."""
-    unreviewable_since: int | None = None
-    """When the agent began to wait for the bundle during the delay. None once the bundle has arrived."""
+    review_s: int = 0
+    """How much of the delay has passed."""
+    is_accepted: bool = False
+    """True if the release has run since this announcement. A longer delay then does not stop it."""
+    is_rejected: bool = False
+    """A copy of the operator's rejection, which outlasts the loss of the decision's file."""
     secrets: tuple[str, ...] | None = None
     """The manifest's secret names, or None before the first download."""
     hosts: tuple[str, ...] = ()
@@ -50,55 +56,36 @@ class Record:
     """The Unix time at which the release was last called."""
 
 
-def observe(
-    record: Record | None, announced_at: int, now: int, absent_s: float | None, delay_s: float | None
-) -> Record:
-    """Return a release's record after reading its announcement.
-
-    Args:
-        record: The existing record, if any.
-        announced_at: The timestamp of the announcement's block.
-        now: The timestamp of the head block.
-        absent_s: Seconds since the previous read of the creator's announcements. None for the first read.
-        delay_s: The creator's delay.
-    """
-    if record is not None and record.announced_at == announced_at:
+def observe(record: Record | None, announced_at: int) -> Record:
+    """Return a release's record after reading its announcement. A new announcement restarts the delay."""
+    if record is None:
+        return Record(announced_at)
+    if record.announced_at == announced_at:
         return record
-    # A reorg can reveal an announcement in a block that is older than a read which lacked it.
-    visible_from = announced_at if absent_s is None else max(announced_at, int(now - absent_s))
-    record = record or Record(announced_at, visible_from)
-    delay_from = max(_delay_start(record, now), visible_from)
-    is_waiting = delay_s is not None and now < delay_from + delay_s
-    return replace(
-        record,
-        announced_at=announced_at,
-        delay_from=delay_from,
-        unreviewable_since=now if is_waiting else None,
-    )
+    return replace(record, announced_at=announced_at, review_s=0, is_accepted=False)
 
 
-def downloaded(record: Record, manifest: Manifest, now: int) -> Record:
+def reviewed(record: Record, step_s: int, poll_interval_s: float) -> Record:
+    """Return the record after two consecutive reads, `step_s` apart, at both of which a review was possible."""
+    return replace(record, review_s=record.review_s + min(max(step_s, 0), MAX_STEP_S + int(poll_interval_s)))
+
+
+def downloaded(record: Record, manifest: Manifest) -> Record:
     """Return the record after a successful download."""
-    return replace(
-        record,
-        secrets=manifest.secrets,
-        hosts=manifest.hosts if manifest.secrets else (),
-        unreviewable_since=None,
-        delay_from=_delay_start(record, now),
-    )
+    return replace(record, secrets=manifest.secrets, hosts=manifest.hosts if manifest.secrets else ())
 
 
 def hold(record: Record, decision: Decision | None, delay_s: float | None, now: int) -> ReleaseState | None:
     """Return the state that keeps the release from being installed and run, or None if it is accepted."""
-    if decision is Decision.REJECTED:
+    if decision is Decision.REJECTED or (decision is None and record.is_rejected):
         return ReleaseState(ReleaseStatus.REJECTED)
     if decision is Decision.APPROVED or delay_s == 0:
         return None
     if delay_s is None:
         return ReleaseState(ReleaseStatus.WAITING_FOR_APPROVAL, _failure_text(record))
-    until = int(_delay_start(record, now) + delay_s)
-    if record.unreviewable_since is None and now >= until:
+    if record.is_accepted or record.review_s >= delay_s:
         return None
+    until = int(now + delay_s - record.review_s)
     return ReleaseState(ReleaseStatus.WAITING_FOR_DELAY, _failure_text(record), until)
 
 
@@ -142,11 +129,6 @@ def evictions(
             delete.append(digest)
             excess -= bundles[digest]
     return uninstall, delete
-
-
-def _delay_start(record: Record, now: int) -> int:
-    since = record.unreviewable_since
-    return record.delay_from + (0 if since is None else max(now - since, 0))
 
 
 def _failure_text(record: Record) -> str:

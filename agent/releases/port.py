@@ -29,6 +29,10 @@ class Releases(Protocol):
         """Return the secrets that the creator's code may have seen. Checking others would confirm guesses."""
         ...
 
+    def require_accepted(self, release: ReleaseId) -> None:
+        """Raise HandlerError unless the operator accepts the release now."""
+        ...
+
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return the states of each accepted creator's announced releases, latest first."""
         ...
@@ -52,6 +56,10 @@ class NoReleases:
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return no secrets."""
         return KnownSecrets()
+
+    def require_accepted(self, release: ReleaseId) -> None:
+        """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
+        self.performer(release)
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return no states."""

@@ -79,7 +79,8 @@ async def fetch_bundle(
             cause = error.detail
         except TimeoutError:
             cause = "Timed out."
-        except (aiohttp.ClientError, OSError, ValueError) as error:
+        except Exception as error:
+            # aiohttp parses a redirect before the guard sees it, and its URL parser raises even IndexError.
             # Only the type is reported, because the message may quote the server.
             cause = f"The request failed with {type(error).__name__}."
         failures.append(f"{name}: {cause}")

@@ -81,7 +81,7 @@ class WheelFolder:
         try:
             names = await asyncio.to_thread(os.listdir, self._folder)
         except OSError as error:
-            raise ReleaseError(Reason.INDEX_UNREACHABLE, f"{self._folder}: {error.strerror}.") from None
+            raise ReleaseError(Reason.INDEX_UNREACHABLE, f"The folder of wheels: {error.strerror}.") from None
         return [IndexFile(name, str(self._folder / name)) for name in names]
 
     async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
@@ -94,7 +94,8 @@ class WheelFolder:
 class SimpleIndex:
     """An index with the Simple Repository API, in its HTML (PEP 503) or JSON (PEP 691) form.
 
-    Credentials in the URL are sent only to the index's own origin, and never appear in errors.
+    Credentials in the URL are sent only to the index's own origin. Errors name no part of the URL, because agents
+    publish them.
     """
 
     def __init__(self, session: aiohttp.ClientSession, url: str) -> None:
@@ -131,12 +132,13 @@ class SimpleIndex:
             ) as response:
                 if response.status != 200:
                     reason = Reason.WHEEL_UNAVAILABLE if response.status == 404 else Reason.INDEX_UNREACHABLE
-                    raise ReleaseError(reason, f"{self._url.host} responded with HTTP {response.status}.")
+                    raise ReleaseError(reason, f"The index responded with HTTP {response.status}.")
                 yield response
-        except (aiohttp.ClientError, TimeoutError, ValueError) as error:
+        except (aiohttp.ClientError, TimeoutError, ValueError, IndexError) as error:
+            # yarl raises IndexError for some malformed links and redirects.
             # Report only the error type: the message may contain the URL with its credentials.
             raise ReleaseError(
-                Reason.INDEX_UNREACHABLE, f"{self._url.host}: {type(error).__name__}."
+                Reason.INDEX_UNREACHABLE, f"The request to the index failed with {type(error).__name__}."
             ) from None
 
 
@@ -163,5 +165,8 @@ def _html_files(page: str, base: str) -> list[IndexFile]:
                 name = unquote(urlsplit(url).path.rpartition("/")[2])
                 files.append(IndexFile(name, url, value.lower() if algorithm == "sha256" else ""))
 
-    Links().feed(page)
+    try:
+        Links().feed(page)
+    except AssertionError as error:  # how HTMLParser reports a malformed declaration
+        raise ValueError("invalid index page") from error
     return files

@@ -13,6 +13,7 @@ from agent.checks import ChainSnapshot, Identity, Rejection
 from agent.condition import ConditionMet
 from agent.duty import Duty, Response
 from agent.handlers import Handlers, Invocation
+from agent.releases.port import ReleaseId
 from agent.series_checks import scope_of
 from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
@@ -168,6 +169,9 @@ class ReplayIO:
 
         Operators made that check in the original run, and a recording lacks the events that are needed to repeat it.
         """
+
+    def check_release(self, release: ReleaseId) -> None:
+        """Accept any release, because a replay signs nothing."""
 
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Do nothing, because a replay takes observations from the recording."""

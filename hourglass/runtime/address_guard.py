@@ -30,6 +30,8 @@ MAX_URL_LENGTH = 8192
 MAX_ADDRESSES = 16
 """How many of a host's addresses are tried."""
 DNS_THREADS = 4
+URL_ERRORS = (ValueError, IndexError)
+"""What yarl raises for a malformed URL. `https://[]@/` causes an IndexError."""
 
 # From IANA's special-purpose address registries. `ipaddress.is_global` differs between Python patch releases.
 NON_PUBLIC = tuple(
@@ -118,14 +120,18 @@ class AddressGuard:
         Raises:
             RefusedError: With ADDRESS_FORBIDDEN. The message omits the URL's path and query, which may hold a secret.
         """
-        if len(text := str(url)) > MAX_URL_LENGTH:
+        try:
+            text = str(url)
+        except URL_ERRORS:
+            raise _forbidden("The URL's host or port is invalid.") from None
+        if len(text) > MAX_URL_LENGTH:
             raise _forbidden(f"The URL has {len(text)} characters; the limit is {MAX_URL_LENGTH}.")
         if UNSAFE_CHARACTER.search(text):
             raise _forbidden("The URL contains a space or a control character; percent-encode it.")
         try:
             parsed = URL(url)
             host, port = host_of(parsed), parsed.port
-        except ValueError:
+        except URL_ERRORS:
             raise _forbidden("The URL's host or port is invalid.") from None
         is_exempt = self._is_exempt(host, port)
         if parsed.scheme != "https" and not (
@@ -194,7 +200,7 @@ def parse_private_host(text: str) -> tuple[str, int | None]:
         url = URL(f"//[{text}]" if ":" in text and _ip_address_of(text) is not None else f"//{text}")
         if not re.search(r"[/?#@\s]", text):
             return host_of(url), url.explicit_port
-    except ValueError:
+    except URL_ERRORS:
         pass
     raise ConfigError(Reason.INVALID_CONFIG, f"Invalid private host {text!r}; expected HOST or HOST:PORT.")
 

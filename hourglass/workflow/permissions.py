@@ -30,9 +30,11 @@ def covers(hosts: Iterable[str], host: str, port: int | str | None) -> bool:
 
 def overlap(first: Iterable[str], second: Iterable[str]) -> bool:
     """Return True if some host and port is covered by both lists."""
-    lists = tuple(first), tuple(second)
+    one, other = set(first), set(second)
     return any(
-        all(covers(hosts, *entry.partition(":")[::2]) for hosts in lists) for entry in (*lists[0], *lists[1])
+        entry in hosts or entry.partition(":")[0] in hosts
+        for entries, hosts in ((one, other), (other, one))
+        for entry in entries
     )
 
 

@@ -179,7 +179,7 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
 async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a_change(
     tmp_path: Path,
 ) -> None:
-    reviewing = OperatorPlan("reviewer", 40, (), releases={"creators": [{"delay_s": 3_600}]})
+    reviewing = OperatorPlan("reviewer", 40, (), releases={"creators": [{"delay_s": 280}]})
     async with author_on(
         tmp_path,
         *accepting(50),
@@ -197,7 +197,7 @@ async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a
         assert "other: does not accept this creator's releases" in shown
         assert not (await author.ask("release", "publish", "--no-wait"))["registered"]
 
-        await author.play.network.anvil.increase_time(3_700)
+        await author.play.network.anvil.increase_time(300)
         published = await author.ask("release", "publish")
         nonce = await author.play.chain.next_nonce(author.play.admin.address)
         assert not any(row["new"] for row in (await author.ask("release", "publish"))["workflows"])

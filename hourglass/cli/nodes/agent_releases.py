@@ -1,5 +1,6 @@
 """The operator's commands for releases: `hourglass agent releases`, `review`, `approve` and `reject`."""
 
+import asyncio
 import json
 from pathlib import Path
 from typing import Annotated, Any
@@ -30,6 +31,9 @@ from hourglass.releases.diff import diff_bundles
 from hourglass.releases.text import escaped
 from hourglass.workflow.identifiers import Address
 
+BASELINE_TIMEOUT_S = 10.0
+"""The time limit for downloading the release to compare with. The review is possible without it."""
+
 DigestArgument = Annotated[
     str, typer.Argument(metavar="DIGEST", help="The release's full digest, from `hourglass agent releases`.")
 ]
@@ -41,13 +45,12 @@ CreatorOption = Annotated[
 async def releases(config: ConfigFile = None, output: Output = Format.table) -> None:
     """List the accepted creators' releases with their state, and the new permissions of those that await review.
 
-    The agent need not be running. `ready` and `failed` are the outcomes that it last recorded.
+    The agent need not be running. `ready` and `failed` are the outcomes that it last recorded. Nothing is
+    downloaded, so new permissions are shown once the agent has the bundle.
     """
     settings = _load(config)
     with show_progress("Reading the releases"):
-        known = await _read(settings)
-        async with Bundles.open(settings) as bundles:
-            rows = [await _row(release, bundles) for release in known]
+        rows = [_row(release) for release in await _read(settings)]
     if output is Format.table:
         rows = [_for_table(row) for row in rows]
     show(output, "Releases" if rows else "The accepted creators have announced no release.", rows)
@@ -147,8 +150,9 @@ async def _compare(
 async def _bundles(release: KnownRelease, bundles: Bundles) -> tuple[Bundle | None, Bundle]:
     new = await bundles.get(release, release.announcement)
     try:
-        return None if release.baseline is None else await bundles.get(release, release.baseline), new
-    except HourglassError:
+        async with asyncio.timeout(BASELINE_TIMEOUT_S):
+            return None if release.baseline is None else await bundles.get(release, release.baseline), new
+    except (HourglassError, TimeoutError):
         return None, new  # everything is then shown as new
 
 
@@ -194,14 +198,15 @@ def _identity(release: KnownRelease) -> dict[str, Any]:
     }
 
 
-async def _row(release: KnownRelease, bundles: Bundles) -> dict[str, Any]:
-    row = _identity(release) | {"new_permissions": None}
+def _row(release: KnownRelease) -> dict[str, Any]:
+    """Describe a release from local files only, so that no creator's mirrors can hold up the list."""
+    row, read = _identity(release) | {"new_permissions": None}, release.folder.read_bundle
     if release.state.status in WAITING:
-        try:
-            old, new = await _bundles(release, bundles)
+        if (new := read(release.announcement.digest)) is None:
+            row["detail"] = row["detail"] or "The agent has not downloaded the bundle yet."
+        else:
+            old = None if release.baseline is None else read(release.baseline.digest)
             row["new_permissions"] = new_permissions(old, new)
-        except HourglassError as error:
-            row["detail"] = f"{error.reason.code}: {error.detail}"
     return row
 
 

@@ -36,7 +36,7 @@ class KnownRelease:
     secret_problems: dict[str, str]
     """The cause for each declared secret that cannot be used. Empty until the agent has downloaded the bundle."""
     baseline: Announcement | None
-    """The project's latest earlier release that the operator has accepted."""
+    """The project's latest earlier release that is accepted, and that the operator approved or the agent has run."""
 
 
 def releases_setting(config: AgentConfig) -> ReleasesConfig:
@@ -69,16 +69,15 @@ def _evaluate(
     records, known = folder.read_records(), []
     accepted: dict[str, Announcement] = {}
     for announcement in announcements:
-        record = policy.observe(
-            records.get(announcement.digest), announcement.announced_at, now, None, creator.delay_s
-        )
-        hold = policy.hold(record, folder.read_decision(announcement.digest), creator.delay_s, now)
+        record = policy.observe(records.get(announcement.digest), announcement.announced_at)
+        decision = folder.read_decision(announcement.digest)
+        hold = policy.hold(record, decision, creator.delay_s, now)
         problems = Egress(record.hosts, record.secrets or (), gateway).secret_problems()
         state = hold or policy.accepted_state(record, problems, is_installing=False)
         known.append(
             KnownRelease(announcement, creator, folder, state, problems, accepted.get(announcement.project))
         )
-        if hold is None:
+        if hold is None and (decision is policy.Decision.APPROVED or record.has_loaded):
             accepted[announcement.project] = announcement
     return known
 

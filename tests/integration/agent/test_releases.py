@@ -117,6 +117,16 @@ class World:
         count = len(self.polled)
         await until(lambda: len(self.polled) > count + 5)
 
+    async def passes(self, seconds: int) -> None:
+        await self.polls()
+        self.now += seconds
+        await self.polls()
+
+    async def downloads(self, bundle: Bundle) -> None:
+        await until(
+            lambda: getattr(self.folder.read_records().get(bundle.digest), "secrets", None) is not None
+        )
+
     async def call(self, bundle: Bundle, creator: Address = ALICE, **changes: Any) -> bytes | Reason:
         work = performer_work.phase(**{"definition_hash": hash_of(bundle)} | changes)
         async with asyncio.timeout(TIMEOUT_S):
@@ -174,22 +184,88 @@ async def test_release_serves_only_its_creator_digest_and_definition(world: Worl
 
 async def test_nothing_is_installed_before_the_delay_ends_even_after_a_restart(world: World) -> None:
     world.publish(ONE)
-    withheld = world.store.objects.pop((ALICE, ONE.digest))
     async with world.agent(delay_s=100):
-        await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, ONE)
-        world.now = 2_000
-        await world.polls()
-        assert await world.call(ONE) is Reason.RELEASE_DELAYED
-        world.store.objects[ALICE, ONE.digest] = withheld
-        await until(lambda: any(record.secrets == () for record in world.folder.read_records().values()))
-    world.now = 2_099
+        await world.downloads(ONE)
+        await world.passes(70)
+        await until(lambda: world.folder.read_records()[ONE.digest].review_s == 70)
+    world.now += 1_000
     async with world.agent(delay_s=100):
-        await world.polls()
+        await world.passes(29)
         assert await world.call(ONE) is Reason.RELEASE_DELAYED
         assert not world.installed()
-        world.now = 2_100
+        world.now += 1
         await world.reaches(ReleaseStatus.READY, ONE)
+        await world.manager.configure(world.config(delay_s=10_000))
         assert await world.call(ONE) == b"one"
+
+
+@pytest.mark.parametrize("first_delay_s", [100, None])
+async def test_withheld_bundle_gets_the_full_delay(world: World, first_delay_s: int | None) -> None:
+    world.publish(ONE)
+    withheld = world.store.objects.pop((ALICE, ONE.digest))
+    world.now += 1_000
+    async with world.agent(delay_s=first_delay_s):
+        await world.passes(200)
+        await world.manager.configure(world.config(delay_s=100))
+        world.store.objects[ALICE, ONE.digest] = withheld
+        await world.downloads(ONE)
+        await world.polls()
+        assert world.manager.states()[ALICE][ONE.digest].until == world.now + 100
+        assert await world.call(ONE) is Reason.RELEASE_DELAYED
+
+
+async def test_delay_pauses_while_the_announcement_cannot_be_read(world: World) -> None:
+    world.publish(ONE)
+    async with world.agent(delay_s=100):
+        await world.downloads(ONE)
+        await world.polls()
+        hidden = world.announced[ALICE].pop()
+        await world.passes(100)
+        world.announced[ALICE].append(hidden)
+        await world.polls()
+        world.is_chain_down = True
+        await world.passes(100)
+        world.is_chain_down = False
+        await world.polls()
+        assert await world.call(ONE) is Reason.RELEASE_DELAYED
+
+
+async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World) -> None:
+    world.publish(ONE)
+    world.folder.write_decision(ONE.digest, Decision.REJECTED)
+    async with world.agent():
+        await until(lambda: any(record.is_rejected for record in world.folder.read_records().values()))
+    shutil.rmtree(world.folder.directory / "decisions")
+    async with world.agent():
+        assert await world.call(ONE) is Reason.RELEASE_REJECTED
+        for creator, reason in ((ALICE, Reason.RELEASE_REJECTED), (BOB, Reason.CREATOR_NOT_ACCEPTED)):
+            with pytest.raises(HandlerError) as refusal:
+                world.manager.require_accepted(ReleaseId(creator, ONE.digest))
+            assert refusal.value.reason is reason
+        world.folder.write_decision(ONE.digest, Decision.APPROVED)
+        await world.reaches(ReleaseStatus.READY, ONE)
+        world.manager.require_accepted(ReleaseId(ALICE, ONE.digest))
+
+
+async def test_secrets_of_a_held_release_are_not_polled(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked: list[object] = []
+    monkeypatch.setattr(ConfinedRuntime, "missing_secrets", lambda *arguments: asked.append(arguments) or ())
+    world.publish(bundle := release("key", ("api.example.com",), ("KEY",)))
+    async with world.agent(delay_s=None):
+        await world.downloads(bundle)
+        await world.polls()
+    assert not asked
+
+
+async def test_advertised_failure_names_no_folder_of_the_operator(world: World) -> None:
+    wheel = write_wheel(world.directory / "elsewhere", "tiny", {"tiny.py": ""})
+    world.publish(bundle := release("", dependencies=(locked(wheel),)))
+    async with world.agent():
+        detail = await world.reaches(ReleaseStatus.FAILED, bundle)
+    assert detail.startswith("index_unreachable")
+    assert str(world.directory) not in detail
 
 
 async def test_approval_and_rejection_apply_at_once_without_the_chain(world: World) -> None:

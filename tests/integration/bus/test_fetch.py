@@ -90,6 +90,13 @@ async def test_mirrors_are_used_only_if_the_store_fails(mirror: Mirror) -> None:
 
 
 @pytest.mark.parametrize(
+    "location", ["https://[]@/", "https://[::]@", "https://", "https://m.invalid:99999/"]
+)
+async def test_malformed_redirect_falls_through_to_the_next_mirror(mirror: Mirror, location: str) -> None:
+    assert await mirror.fetch(f"/redirect?to={location}", "/good") == DATA
+
+
+@pytest.mark.parametrize(
     ("path", "cause"),
     [
         ("/wrong", "announced size and digest"),

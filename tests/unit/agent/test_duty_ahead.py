@@ -9,6 +9,7 @@ from duty_driver import ME, Operator
 
 from agent.checks import ChainSnapshot, Rejection
 from agent.condition import ConditionMet
+from agent.releases.port import ReleaseId
 from agent.signer.port import SignedBefore
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
@@ -291,3 +292,15 @@ def test_committed_operator_dates_round_0_by_the_execution_if_it_may_have_specul
     operator = Operator(replace(started(phase.phase_type), phase=phase, speculation_since=BEGAN))
     operator.hears(LATER)
     assert operator.did("attest") == [("attest", replace(SIGNED_LATER, began=began))]
+
+
+def test_rejected_release_gets_no_signature_for_a_remembered_result() -> None:
+    release = ReleaseId(samples.OPERATORS[1], bytes(32))
+    operator = Operator(replace(foretold(), release=release))
+    operator.hears(AHEAD)
+    operator.outcomes |= {
+        "read_snapshot": replace(started(), release=release),
+        "check_release": Rejection(Reason.RELEASE_REJECTED),
+    }
+    operator.hears(LATER)
+    assert (len(operator.did("attest")), operator.reason) == (1, Reason.RELEASE_REJECTED)

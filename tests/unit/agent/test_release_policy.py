@@ -29,8 +29,8 @@ def delay_end(record: Record, now: int) -> int | None:
     return None if hold is None else hold.until
 
 
-def reviewable(announced_at: int, now: int, absent_s: float | None = None) -> Record:
-    return policy.downloaded(policy.observe(None, announced_at, now, absent_s, DELAY_S), MANIFEST, now)
+def reviewable(review_s: int = 0) -> Record:
+    return policy.reviewed(policy.downloaded(policy.observe(None, 1_000), MANIFEST), review_s, 3)
 
 
 @pytest.mark.parametrize(
@@ -48,38 +48,30 @@ def reviewable(announced_at: int, now: int, absent_s: float | None = None) -> Re
 def test_decision_overrides_delay(
     decision: Decision | None, delay_s: int | None, now: int, expected: ReleaseStatus | None
 ) -> None:
-    hold = policy.hold(reviewable(1_000, 1_000), decision, delay_s, now)
+    hold = policy.hold(reviewable(now - 1_000), decision, delay_s, now)
     assert (hold and hold.status) == expected
 
 
-def test_new_agent_accepts_an_old_release_at_once() -> None:
-    assert delay_end(policy.observe(None, 1_000, 5_000, None, DELAY_S), 5_000) is None
+def test_old_announcement_gets_the_full_delay() -> None:
+    assert delay_end(policy.observe(None, 1_000), 5_000) == 5_100
 
 
-def test_reorg_cannot_shorten_the_delay() -> None:
-    record = reviewable(1_000, 1_002, absent_s=3)
-    assert delay_end(policy.observe(record, 950, 1_010, 3, DELAY_S), 1_010) >= 1_100
-    assert delay_end(policy.observe(record, 1_050, 1_050, 3, DELAY_S), 1_050) == 1_150
-    assert delay_end(reviewable(500, 1_003, absent_s=3), 1_003) == 1_100, "revealed in an old block"
+def test_second_announcement_restarts_the_delay() -> None:
+    accepted = replace(reviewable(DELAY_S), is_accepted=True)
+    assert delay_end(policy.observe(accepted, 1_000), 9_000) is None
+    assert delay_end(policy.observe(accepted, 950), 9_000) == 9_100
 
 
-def test_lagging_endpoint_does_not_restart_the_delay() -> None:
-    assert delay_end(policy.observe(reviewable(1_000, 1_000), 1_000, 9_000, 3, DELAY_S), 9_000) is None
+def test_jump_in_block_time_is_capped() -> None:
+    assert (reviewable(86_400).review_s, reviewable(-5).review_s) == (policy.MAX_STEP_S + 3, 0)
 
 
-def test_withheld_bundle_extends_the_delay() -> None:
-    record = policy.observe(None, 1_000, 1_000, 3, DELAY_S)
-    assert delay_end(record, 5_000) == 5_100
-    record = policy.downloaded(record, MANIFEST, 5_000)
-    assert (delay_end(record, 5_099), delay_end(record, 5_100)) == (5_100, None)
-
-
-def test_second_announcement_needs_the_bundle_again() -> None:
-    assert delay_end(policy.observe(reviewable(1_000, 1_000), 2_000, 2_000, 3, DELAY_S), 9_000) == 9_100
+def test_longer_delay_stops_no_release_that_has_run() -> None:
+    assert delay_end(replace(reviewable(), is_accepted=True), 1_000) is None
 
 
 def test_failure_and_missing_secret_hide_readiness() -> None:
-    loaded = replace(reviewable(1, 1), has_loaded=True)
+    loaded = replace(reviewable(), has_loaded=True)
     assert policy.accepted_state(loaded, (), False).is_ready
     assert policy.accepted_state(loaded, ("A", "B"), False) == ReleaseState(
         ReleaseStatus.MISSING_SECRET, "A, B"
@@ -119,6 +111,14 @@ def test_one_creators_flood_leaves_room_for_the_others() -> None:
     assert sum(len(key) + len(value) for key, value in notes.items()) <= MAX_METADATA_BYTES
     assert decode_release_state(notes, BOB, FIRST).is_ready
     assert decode_release_state(notes, Address(bytes(20)), bytes(32)).status is ReleaseStatus.FAILED
+
+
+def test_creator_gets_the_room_that_others_leave_unused() -> None:
+    ready = {number.to_bytes(32): ReleaseState(ReleaseStatus.READY) for number in range(64)}
+    notes = encode_release_states(
+        {ALICE: ready} | {Address(number.to_bytes(20)): {} for number in range(255)}
+    )
+    assert all(decode_release_state(notes, ALICE, digest).is_ready for digest in ready)
 
 
 @pytest.mark.parametrize(

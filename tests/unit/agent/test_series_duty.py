@@ -7,8 +7,9 @@ import pytest
 import samples
 from duty_driver import ME, WAITS, Answering, Operator
 
-from agent.checks import ChainSnapshot
+from agent.checks import ChainSnapshot, Rejection
 from agent.next_tick import next_tick
+from agent.releases.port import ReleaseId
 from hourglass.certificate.digests import SignedObservation, observation_digest, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ticks import CertifiedTick
@@ -363,3 +364,10 @@ def test_a_second_series_in_one_round_is_refused_and_the_first_stands() -> None:
     proposed(operator, whole(missing=(5,)))
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code]
     assert len(operator.did("attest")) == 1
+
+
+def test_rejected_release_gets_no_series_signature() -> None:
+    snapshot = replace(evidence(), release=ReleaseId(samples.OPERATORS[1], bytes(32)))
+    operator = Operator(snapshot, check_release=Rejection(Reason.RELEASE_REJECTED))
+    proposed(operator, whole())
+    assert (operator.did("attest"), operator.reason) == ([], Reason.RELEASE_REJECTED)

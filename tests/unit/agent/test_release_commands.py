@@ -1,0 +1,75 @@
+"""One creator's announcements cannot crash or stall the operator's commands."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from release_samples import release
+
+from agent.egress.gateway import Gateway
+from agent.releases.config import CreatorConfig
+from agent.releases.folder import CreatorFolder, write_atomically
+from agent.releases.policy import Decision
+from hourglass.chain.releases import Announcement
+from hourglass.cli.common.output import Format
+from hourglass.cli.nodes import agent_releases, release_review
+from hourglass.testing.fakes.store import MemoryStore
+from hourglass.workflow.identifiers import Address, ChainTime
+
+ALICE = Address(b"\x01" * 20)
+OLD, NEW = (release(name, ("new.example",)) for name in ("old", "new"))
+pytestmark = pytest.mark.timeout(60)
+
+
+@pytest.fixture(params=["malformed mirror", "stalled download"])
+def folder(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CreatorFolder:
+    """A creator's folder that has NEW's bundle. OLD's cannot be downloaded."""
+    folder, creator = CreatorFolder(tmp_path, ALICE), CreatorConfig(address=str(ALICE), delay_s=100)
+    write_atomically(folder.bundle_file(NEW.digest), NEW.data)
+    announced = [
+        Announcement(ALICE, "p", bundle.digest, len(bundle.data), ("https://[]@/",), ChainTime(1))
+        for bundle in (OLD, NEW)
+    ]
+
+    async def read(_: object) -> Any:
+        async with Gateway(creator.egress) as gateway:
+            return release_review._evaluate(announced, creator, folder, gateway, 5_000)
+
+    @asynccontextmanager
+    async def connect(_: object) -> AsyncIterator[None]:
+        yield
+
+    stalled = SimpleNamespace(get=lambda *_: asyncio.Future())
+    store = stalled if request.param == "stalled download" else MemoryStore()
+    monkeypatch.setattr(agent_releases, "_load", lambda _: SimpleNamespace(bus=None))
+    monkeypatch.setattr(agent_releases, "_read", read)
+    monkeypatch.setattr(agent_releases, "BASELINE_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(release_review.NatsBus, "connect", connect)
+    monkeypatch.setattr(release_review, "NatsStore", lambda _: store)
+    return folder
+
+
+@pytest.mark.usefixtures("folder")
+async def test_unavailable_bundle_does_not_block_the_list(capsys: pytest.CaptureFixture[str]) -> None:
+    await agent_releases.releases(None, Format.json)
+    rows = json.loads(capsys.readouterr().out)
+    assert [row["new_permissions"] for row in rows] == [None, ["host new.example"]]
+
+
+async def test_unavailable_baseline_does_not_block_the_review(
+    folder: CreatorFolder, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder.write_decision(OLD.digest, Decision.APPROVED)
+    await agent_releases.review(NEW.digest.hex(), None, None, Format.json)
+    assert json.loads(capsys.readouterr().out)["compared_with"] is None
+
+
+async def test_release_that_nobody_could_read_is_no_baseline(folder: CreatorFolder) -> None:
+    assert (await agent_releases._read(None))[1].baseline is None
+    folder.write_decision(OLD.digest, Decision.APPROVED)
+    assert (await agent_releases._read(None))[1].baseline.digest == OLD.digest
