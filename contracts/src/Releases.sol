@@ -3,7 +3,7 @@ pragma solidity ^0.8.30;
 
 /// @title Announces the code bundles that workflow creators want operators to install
 /// @notice A creator announces a bundle's digest. Agents poll the announcements of the creators that they accept, and
-/// count their operator's review delay from the announcement's timestamp. An announcement starts nothing: the digest in
+/// download each bundle, which starts their operator's review delay. An announcement starts nothing: the digest in
 /// a workflow's definition decides which code an execution runs.
 /// @dev Permissionless, immutable and without an owner. An account changes only its own announcements. Every input is
 /// bounded, so `announcementsOf` always fits in one call.
